@@ -10,7 +10,8 @@ import { ArrivalTime } from './arrival-time.js';
 import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
-import type { Delivery, Origin } from './delivery.js';
+import type { Delivery } from './delivery.js';
+import type { Source } from './sources.js';
 import { Scheduler } from './scheduler.js';
 import { FailureHandler } from './failure-handler.js';
 import type { FailureContext } from './failure-handler.js';
@@ -111,7 +112,8 @@ export class DeliveryPipeline {
   abandonRequestedRuns(): DriverMessage[] {
     const abandoned: DriverMessage[] = [];
     for (const { delivery } of this.stalls.findHangingRuns()) {
-      const { pendingMessage, message } = delivery;
+      const { message } = delivery;
+      const pendingMessage = delivery.pending?.message;
       if (!delivery.canBeAbandoned() || this.findRequest(pendingMessage ?? message) === undefined) continue;
       abandoned.push(pendingMessage ?? message);
       delivery.rollBack?.();
@@ -151,8 +153,8 @@ export class DeliveryPipeline {
   }
 
   /** Accepts a parked or replayed event. Never throws. */
-  take(message: DriverMessage, origin: Origin): void {
-    this.scheduler.enter(this.guard.admitFrom(message, origin), 0);
+  take(message: DriverMessage, source: Source): void {
+    this.scheduler.enter(this.guard.admitFrom(message, source), 0);
   }
 
   /**
@@ -220,7 +222,7 @@ export class DeliveryPipeline {
 
   /** Never throws. Hot path: not an async function, and creates no promise for a synchronous handler. */
   private readonly run = (delivery: Delivery): void => {
-    const request = delivery.origin === undefined ? this.findRequest(delivery.message) : undefined;
+    const request = delivery.source.kind === 'delivered' ? this.findRequest(delivery.message) : undefined;
     if (request !== undefined) {
       void this.failureHandler.deadLetterOnRequest(delivery, request).then(() => this.scheduler.ended(delivery));
       return;
@@ -238,8 +240,8 @@ export class DeliveryPipeline {
   };
 
   /** A crash leaves no failure behind. Limited to one window of events, as each restart begins the count anew. */
-  private reportCrashSuspect({ message, origin, tries, renewals }: Delivery): void {
-    if (origin !== undefined || tries > 1 || message.redeliveryCount - renewals < crashSuspectDeliveries) return;
+  private reportCrashSuspect({ message, source, tries, renewals }: Delivery): void {
+    if (source.kind !== 'delivered' || tries > 1 || message.redeliveryCount - renewals < crashSuspectDeliveries) return;
     // With `backoffMs`, the earlier deliveries have usually failed in another instance or before a deploy.
     if (message.redeliveryCount <= (this.setup.options.backoffMs?.length ?? 0)) return;
     const { sequence, timestampNs } = message;
@@ -300,7 +302,7 @@ export class DeliveryPipeline {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped' && outcome !== 'left') this.outages?.succeeded(this.failedBefore(delivery));
       if (this.setup.options.ackMode === 'afterHandler' && outcome !== 'left') delivery.ack();
-      if (!delivery.isSettled() && delivery.origin === undefined && outcome !== 'left')
+      if (!delivery.isSettled() && delivery.source.kind === 'delivered' && outcome !== 'left')
         this.unacked.add(delivery.message);
       if (delivery.startedAtMs !== undefined && outcome !== 'skipped') this.emitHandled(delivery);
     } catch (error) {
@@ -320,7 +322,7 @@ export class DeliveryPipeline {
   private fail(delivery: Delivery, error: unknown, isDecoded: boolean): void {
     ignoreRejection(error);
     if (delivery.isAbandoned) return;
-    const isParkedAndHanging = delivery.pendingMessage === undefined && isUnfinished(error);
+    const isParkedAndHanging = delivery.source.kind === 'parked' && isUnfinished(error);
     const request = isParkedAndHanging ? this.findRequest(delivery.message) : undefined;
     if (request !== undefined) {
       // It still counts as hanging: a statement of the handler may keep the parked event locked.
@@ -358,7 +360,7 @@ export class DeliveryPipeline {
     return {
       ackWaitLeftMs: this.scheduler.ackWaitLeftMs(delivery),
       // Parked events are retried from the event store, which counts each run.
-      mayRetryHere: this.scheduler.isOpen() && delivery.origin?.postpone === undefined,
+      mayRetryHere: this.scheduler.isOpen() && delivery.source.kind !== 'parked',
     };
   }
 
@@ -376,7 +378,7 @@ export class DeliveryPipeline {
 
   /** Ack wait begins with the arrival, not with the start of the handler. */
   private checkAckWait(delivery: Delivery): void {
-    if (delivery.origin !== undefined) return;
+    if (delivery.source.kind !== 'delivered') return;
     if (this.arrival.isNow(delivery.arrivedAtMs)) {
       // The last delivery of a read has waited longest, so only it is checked.
       this.lastSyncDelivery = delivery;

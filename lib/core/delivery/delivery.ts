@@ -1,5 +1,5 @@
-import { retainShape } from '../kept-shapes.js';
 import type { DriverMessage } from '../driver/driver.js';
+import type { PendingMessage, Source } from './sources.js';
 
 /**
  * One message for one handler, from its arrival until it is settled or left for redelivery. If the message arrives
@@ -41,8 +41,8 @@ export class Delivery {
     private latest: DriverMessage,
     private latestArrivedAtMs: number,
     private readonly onAck: (delivery: Delivery, isSent: boolean) => void,
-    /** Undefined for an event that the server has delivered. */
-    readonly origin?: Origin,
+    readonly source: Source,
+    private readonly ackWaitMs: number,
   ) {}
 
   /** The newest arrival of the message. Older ones may belong to a session that has ended. */
@@ -69,14 +69,18 @@ export class Delivery {
     return this.predictLastAttempt?.(this) === true;
   }
 
-  /** The message that is unacked on the server. A parked event has none. */
-  get pendingMessage(): DriverMessage | undefined {
-    return this.origin === undefined ? this.latest : this.origin.pendingMessage;
+  get ackDeadlineMs(): number {
+    return this.latestArrivedAtMs + this.ackWaitMs;
+  }
+
+  /** Undefined if the server has nothing to redeliver. */
+  get pending(): PendingMessage | undefined {
+    return this.source.kind === 'delivered' ? this : this.source.carrier;
   }
 
   /** `dead-letters add` applies only to the handler's run of an event that is unacked on the server, or parked. */
   canBeAbandoned(): boolean {
-    return this.isRunning() && (this.pendingMessage !== undefined || this.rollBack !== undefined) && !this.settled;
+    return this.isRunning() && (this.pending !== undefined || this.rollBack !== undefined) && !this.settled;
   }
 
   /** False if a server that lost its state has given the same sequence to another message. */
@@ -154,24 +158,6 @@ export class Delivery {
   }
 }
 
-/** The source of a parked or replayed event, which takes the role of the server. */
-export interface Origin {
-  /** For a replayed event, its message on the replay subject. */
-  readonly pendingMessage?: DriverMessage;
-  /** How long the event may still wait here before another process may receive it. Unit: milliseconds. */
-  ackWaitLeftMs(): number;
-  /**
-   * Keeps the event for another run after a failure. Never rejects. Without this method, a failure that is not retried
-   * in the process dead-letters the event.
-   * @param deferMs - the minimum delay, if the handler asked for one
-   */
-  postpone?(error: unknown, deliveries: number, deferMs: number | undefined): Promise<void>;
-  /** Called when the event is dead-lettered or dropped undecoded. Never rejects. */
-  remove?(): Promise<void>;
-  /** Called when the event leaves the pipeline. If it is not settled, it stays at its source. */
-  left(isSettled: boolean): void;
-}
-
 /**
  * `waiting` for a slot, `running` in its handler, `held` by a timer, or `gone` from this process (settled, or left for
  * redelivery).
@@ -183,8 +169,7 @@ export interface HandlerDelivery {
   readonly message: Omit<DriverMessage, 'ack'>;
   /** Headers returned by the deserializer. */
   readonly headers?: ReadonlyMap<string, string> | undefined;
-  /** Undefined for an event that the server has delivered. */
-  readonly origin?: Origin | undefined;
+  readonly source: Source;
   /** What the run is waiting for, if that is not the handler's own code. Health names it if the run hangs. */
   waitsFor?: string | undefined;
   /** True once an operator has dead-lettered the event while this run was hanging. Its result and its ack are ignored. */
@@ -202,5 +187,3 @@ export interface HandlerDelivery {
    */
   failedWith(error: unknown): void;
 }
-
-retainShape(new Delivery({} as DriverMessage, 0.5, () => undefined));

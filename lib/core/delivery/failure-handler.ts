@@ -63,7 +63,7 @@ export class FailureHandler {
     this.remember(delivery, isCounted ? deliveries : this.failedBefore(delivery), error, decision, tally);
     if (decision.action === 'leave') this.outages?.failed();
     if (decision.action === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
-    else await delivery.origin?.postpone?.(error, deliveries, this.notBeforeMs(decision));
+    else await delivery.source.postpone?.(error, deliveries, this.notBeforeMs(decision));
     return undefined;
   }
 
@@ -73,7 +73,7 @@ export class FailureHandler {
     // The outage rule depends on the error and on other events, so it cannot be predicted.
     if (this.outages !== undefined && !isReplay) return false;
     delivery.announcedAsLast = this.policy.isLastAttempt({
-      deliveries: isReplay ? (delivery.pendingMessage?.redeliveryCount ?? 0) + 1 : this.countDeliveries(delivery),
+      deliveries: isReplay ? (delivery.pending?.message.redeliveryCount ?? 0) + 1 : this.countDeliveries(delivery),
       tries: delivery.tries,
       ...failureContext,
       isReplayed: isReplay,
@@ -98,7 +98,7 @@ export class FailureHandler {
     this.remember(delivery, deliveries, error, { action: policy === 'leave' ? 'giveUp' : 'deadLetter' });
     this.setup.emit({ type: 'undecodable', ...getMessageAttributes(this.setup, message), error, policy, deliveries });
     if (policy === 'ack') await this.remove(delivery);
-    if (policy === 'leave') await delivery.origin?.postpone?.(error, deliveries, this.setup.options.ackWaitMs);
+    if (policy === 'leave') await delivery.source.postpone?.(error, deliveries, this.setup.options.ackWaitMs);
     if (policy === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
   }
 
@@ -143,7 +143,7 @@ export class FailureHandler {
     const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + deferMs : undefined;
     const givenUp = decision.action === 'giveUp';
     // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
-    const isOpen = delivery.origin === undefined && !isStoreUnavailable(error);
+    const isOpen = delivery.source.kind === 'delivered' && !isStoreUnavailable(error);
     const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, deferMs);
     const { queueGroup, singleActive } = this.setup.options;
     const previous = this.failures.get(sequence, timestampNs);
@@ -178,11 +178,11 @@ export class FailureHandler {
       info: { handler, service, clientId, subscription: { ...options, pattern }, error, deliveries },
       remove: () => this.remove(delivery),
     });
-    if (!isStored) await delivery.origin?.postpone?.(error, deliveries, undefined);
+    if (!isStored) await delivery.source.postpone?.(error, deliveries, undefined);
   }
 
   private async remove(delivery: Delivery): Promise<void> {
-    if (delivery.origin?.remove !== undefined) await delivery.origin.remove();
+    if (delivery.source.remove !== undefined) await delivery.source.remove();
     delivery.ack();
   }
 
@@ -259,8 +259,8 @@ export interface FailureContext {
 
 type DeliveryStep = Pick<HandlerErrorEvent, 'retryInMs' | 'maxDeliveries'>;
 
-function isReplayed({ origin }: Delivery): boolean {
-  return origin !== undefined && origin.postpone === undefined;
+function isReplayed({ source }: Delivery): boolean {
+  return source.kind === 'replayed';
 }
 
 /** The error and its root cause, in a few hundred characters. */
@@ -272,9 +272,9 @@ function summarize(error: unknown): string {
 }
 
 /** A parked event is retried from the event store, not redelivered. */
-function toAfterFailure({ action }: FailureDecision, { origin }: Delivery): AfterFailure {
+function toAfterFailure({ action }: FailureDecision, { source }: Delivery): AfterFailure {
   const isLeft = action === 'leave' || action === 'giveUp';
-  return isLeft && origin?.postpone !== undefined ? 'parked' : afterDecision[action];
+  return isLeft && source.kind === 'parked' ? 'parked' : afterDecision[action];
 }
 
 const afterDecision: Readonly<Record<FailureDecision['action'], AfterFailure>> = {

@@ -3,7 +3,8 @@ import type { ResolvedSubscriptionOptions, StartAt } from '../options/subscripti
 import type { Clock } from '../clock.js';
 import type { DeliverySkippedEvent } from './delivery-event.js';
 import { Delivery } from './delivery.js';
-import type { Origin } from './delivery.js';
+import { ackedOnArrival, delivered } from './sources.js';
+import type { Source } from './sources.js';
 import { redeliveryTimeoutMs } from './failure-memory.js';
 import type { FailureMemory } from './failure-memory.js';
 import { leavesTimeToRun } from './failure-policy.js';
@@ -70,7 +71,7 @@ export class RedeliveryGuard {
 
   /** Creates the delivery for a message that will run here. */
   admit(message: DriverMessage): Delivery {
-    const delivery = new Delivery(message, this.arrivedAtMs(), this.rememberHandled);
+    const delivery = new Delivery(message, this.arrivedAtMs(), this.rememberHandled, delivered, this.options.ackWaitMs);
     const other = this.open.get(message.sequence);
     if (other !== undefined) this.others.add(other);
     this.open.set(message.sequence, delivery);
@@ -78,8 +79,8 @@ export class RedeliveryGuard {
   }
 
   /** Creates the delivery for a parked or replayed event. */
-  admitFrom(message: DriverMessage, origin: Origin): Delivery {
-    const delivery = new Delivery(message, this.arrivedAtMs(), this.forgetFailures, origin);
+  admitFrom(message: DriverMessage, source: Source): Delivery {
+    const delivery = new Delivery(message, this.arrivedAtMs(), this.forgetFailures, source, Infinity);
     this.others.add(delivery);
     return delivery;
   }
@@ -95,7 +96,7 @@ export class RedeliveryGuard {
     }
     this.position?.received(message);
     this.markHandled(message);
-    const delivery = new Delivery(message, this.arrivedAtMs(), this.rememberHandled);
+    const delivery = new Delivery(message, this.arrivedAtMs(), this.rememberHandled, ackedOnArrival, Infinity);
     delivery.markSettled();
     return delivery;
   }

@@ -136,9 +136,7 @@ export class Scheduler {
 
   /** How long a delivery may still wait here before another process may receive the event. */
   ackWaitLeftMs(delivery: Delivery): number {
-    if (this.ackedOnArrival) return Infinity;
-    if (delivery.origin !== undefined) return delivery.origin.ackWaitLeftMs();
-    return delivery.arrivedAtMs + this.setup.options.ackWaitMs - this.setup.clock.nowMs();
+    return (delivery.pending?.ackDeadlineMs ?? Infinity) - this.setup.clock.nowMs();
   }
 
   /** Whether enough ack wait is left to start. Otherwise another process may run the event concurrently. */
@@ -174,7 +172,7 @@ export class Scheduler {
 
   /** Naks delivered events that are not running. A failed event keeps its lane, since it may be redelivered here. */
   releaseWaiting(): void {
-    const isReleased = ({ state, origin }: Delivery): boolean => state !== 'running' && origin === undefined;
+    const isReleased = ({ state, source }: Delivery): boolean => state !== 'running' && source.kind === 'delivered';
     // Newest first, so that removing one does not start its successor.
     const released = this.guard.deliveries().filter(isReleased).sort(byTime).reverse();
     const others: Delivery[] = [];
@@ -210,7 +208,7 @@ export class Scheduler {
 
   /** During a pause, a parked or replayed event waits for `resume()`, unless it is held by a timer. */
   private enterClosed(delivery: Delivery): void {
-    const stays = this.state === 'paused' && delivery.origin !== undefined && delivery.state === 'waiting';
+    const stays = this.state === 'paused' && delivery.source.kind !== 'delivered' && delivery.state === 'waiting';
     if (!stays) this.leave(delivery);
   }
 
@@ -276,7 +274,7 @@ export class Scheduler {
     delivery.cancelHold?.();
     this.guard.release(delivery);
     this.lanes?.left(delivery);
-    delivery.origin?.left(delivery.isSettled());
+    delivery.source.left?.(delivery.isSettled());
   }
 }
 

@@ -70,7 +70,7 @@ export class StallDetector {
     const { service, pattern, handlerName: handler, options, clock } = this.setup;
     const { maxDeliveries, deadLetter } = options;
     const common = { service, pattern, handler, maxDeliveries, canDeadLetter: deadLetter !== undefined };
-    const hanging = this.findHangingRuns().map(({ delivery: { message, pendingMessage }, forMs }): FailingEvent => {
+    const hanging = this.findHangingRuns().map(({ delivery: { message, source }, forMs }): FailingEvent => {
       const { subject, sequence, timestampNs, redeliveryCount } = message;
       const error = this.failures.get(sequence, timestampNs)?.lastError ?? '';
       const details = { subject, sequence, deliveries: redeliveryCount + 1, error, forMs: Math.round(forMs) };
@@ -79,7 +79,7 @@ export class StallDetector {
         ...details,
         state: 'hanging',
         isStalled: true,
-        ...(pendingMessage === undefined && { isParked: true }),
+        ...(source.kind === 'parked' && { isParked: true }),
       };
     });
     const nowMs = clock.nowMs();
@@ -111,11 +111,11 @@ export class StallDetector {
   private findHangingStall(): HandlerStall | undefined {
     const [longest, ...others] = this.findHangingRuns();
     if (longest === undefined) return undefined;
-    const { message, pendingMessage = message, waitsFor } = longest.delivery;
+    const { message, pending, waitsFor } = longest.delivery;
     const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
     const fix =
       waitsFor === undefined ? 'give its calls a timeout, or raise ackWaitMs if it needs that long' : undefined;
-    const skip = longest.delivery.canBeAbandoned() ? this.describeSkip(pendingMessage) : undefined;
+    const skip = longest.delivery.canBeAbandoned() ? this.describeSkip(pending?.message ?? message) : undefined;
     return this.toStall('hanging', message, longest.forMs, {
       cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,
       lastError: this.failures.get(message.sequence, message.timestampNs)?.lastError,

@@ -5,7 +5,8 @@ import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { FailureClassifier } from '../delivery/classify-failure.js';
 import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';
-import type { HandlerDelivery, Origin } from '../delivery/delivery.js';
+import type { HandlerDelivery } from '../delivery/delivery.js';
+import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { MissingEventIdError } from '../errors/delivery.js';
 import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
@@ -23,7 +24,7 @@ export interface GatedHandler {
   readonly subject: string;
   readonly options: ResolvedSubscriptionOptions;
   /** Takes a parked event; see `DeliveryPipeline`. */
-  readonly take: (message: DriverMessage, origin: Origin) => void;
+  readonly take: (message: DriverMessage, source: Source) => void;
   /** Runs guards, interceptors, pipes and the handler to their end; rejects if one fails. */
   readonly run: (data: unknown, delivery: HandlerDelivery, transaction: unknown) => Promise<void>;
 }

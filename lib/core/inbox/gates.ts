@@ -6,7 +6,7 @@ import { EarlyEvents } from './gated-handler.js';
 import type { ParkedStream } from '../event-store.js';
 import { stallLimitMs } from '../problems.js';
 import { InboxGate } from './inbox-gate.js';
-import { ParkedEvents, ParkedOrigin } from './parked-events.js';
+import { ParkedEvents } from './parked-events.js';
 import { ParkedSweeper } from './parked-sweeper.js';
 import { RunCount } from './run-count.js';
 import { VersionGate } from './version-gate.js';
@@ -61,23 +61,24 @@ export class Gates {
     const { maxDeliveries } = handler.options;
     const runs = maxDeliveries === undefined ? undefined : new RunCount(this.setup, handler, maxDeliveries);
     return async (data, delivery) => {
-      const { message, origin } = delivery;
+      const { message, source } = delivery;
       const isFirst = message.redeliveryCount === 0;
       delivery.waitsFor = waitBeforeHandler;
       // Redeliveries that arrive during a slow first run are not earlier runs.
-      if (isFirst && origin === undefined) delivery.setRunCount?.(0);
+      if (isFirst && source.kind === 'delivered') delivery.setRunCount?.(0);
       try {
-        if (runs !== undefined && !isFirst && origin === undefined) delivery.setRunCount?.(await runs.begin(message));
+        if (runs !== undefined && !isFirst && source.kind === 'delivered')
+          delivery.setRunCount?.(await runs.begin(message));
         const outcome = await gate(data, delivery);
         this.recordWrite();
         return outcome;
       } catch (error) {
         if (!isStoreUnavailable(error)) {
-          if (isFirst && origin === undefined) void runs?.firstFailed(message);
+          if (isFirst && source.kind === 'delivered') void runs?.firstFailed(message);
           throw error;
         }
         this.recordOutage(error.message, handler);
-        if (!(delivery.origin instanceof ParkedOrigin)) throw error;
+        if (source.kind !== 'parked') throw error;
         // The event stays parked, and the sweeper retries it every second.
         this.parked.storeFailed(error);
         return 'skipped';

@@ -1,8 +1,6 @@
 import { backoffDelayMs } from '../backoff.js';
-import { Delivery } from '../delivery/delivery.js';
-import type { Origin } from '../delivery/delivery.js';
-import { FailureHandler } from '../delivery/failure-handler.js';
-import { FailureMemory } from '../delivery/failure-memory.js';
+import { DeliveryPipeline } from '../delivery/delivery-pipeline.js';
+import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { describeError } from '../errors/describe.js';
 import { printableLines } from '../errors/printable.js';
@@ -157,27 +155,30 @@ export class ParkedEvents {
   private dispatch(parked: ParkedEvent): void {
     const handler = this.findHandler(parked);
     const sibling = this.handlers.find(({ service }) => service === parked.consumer);
-    const origin = new ParkedOrigin(parked, this, (handler ?? sibling)?.options.retry);
+    const source = new ParkedSource(parked, this, (handler ?? sibling)?.options.retry);
     const message = toMessage(parked);
     const atHandler = this.atHandler.get(parked.subject) ?? { count: 0, enough: getQueueLimit(handler ?? sibling) };
     atHandler.count += 1;
     this.atHandler.set(parked.subject, atHandler);
-    if (handler !== undefined) handler.take(message, origin);
-    else if (sibling === undefined) origin.left();
-    else void this.giveUp(new Delivery(message, 0, () => undefined, origin), parked, sibling);
+    if (handler !== undefined) handler.take(message, source);
+    else if (sibling === undefined) source.left();
+    else this.createOrphanPipeline(parked, sibling).take(message, source);
   }
 
-  /** The event's handler has been removed, so apply the failure options of another handler of the service. */
-  private async giveUp(delivery: Delivery, parked: ParkedEvent, { options }: GatedHandler): Promise<void> {
+  /** The event's handler has been removed, so it fails, with the failure options of another handler of the service. */
+  private createOrphanPipeline(parked: ParkedEvent, { options }: GatedHandler): DeliveryPipeline {
     const { consumer: service, handler: handlerName } = parked;
-    // Leave the subscription out of the dead letter, or a replay would go to that other handler.
-    const own = { ...options, queueGroup: undefined, durableName: undefined };
-    const setup = { ...this.setup, options: own, service, handlerName, getTraceId: () => undefined };
-    const error = new Error(`service "${service}" has no handler "${handlerName}" any more`);
-    delivery.tries = 1;
-    const failureContext = { ackWaitLeftMs: Infinity, mayRetryHere: false };
-    await new FailureHandler(setup, new FailureMemory(1), undefined).handlerFailed(delivery, error, failureContext);
-    delivery.origin?.left(delivery.isSettled());
+    return new DeliveryPipeline({
+      ...this.setup,
+      // Leave the subscription out of the dead letter, or a replay would go to that other handler.
+      options: { ...options, queueGroup: undefined, durableName: undefined, lane: undefined, sparesOutages: undefined },
+      service,
+      handlerName,
+      decode: () => undefined,
+      handle: () => Promise.reject(new Error(`service "${service}" has no handler "${handlerName}" any more`)),
+      hasListeners: () => false,
+      getTraceId: () => undefined,
+    });
   }
 
   /** Matches by consumer, stream and subject; falls back to the handler's name if no subject matches. */
@@ -192,7 +193,8 @@ export class ParkedEvents {
 }
 
 /** The event store as the source of a parked event. */
-export class ParkedOrigin implements Origin {
+export class ParkedSource implements Source {
+  readonly kind = 'parked';
   private isStillParked = true;
 
   constructor(
@@ -200,11 +202,6 @@ export class ParkedOrigin implements Origin {
     private readonly events: ParkedEvents,
     private readonly retry: ResolvedRetryOptions | undefined,
   ) {}
-
-  /** A parked event has no ack wait. */
-  ackWaitLeftMs(): number {
-    return Infinity;
-  }
 
   /** Called after the transaction that removed the event from the store has committed. */
   applied(mayHaveNext: boolean): void {

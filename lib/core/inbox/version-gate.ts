@@ -5,7 +5,7 @@ import type { HandlerDelivery } from '../delivery/delivery.js';
 import type { GatedHandler, GateSetup, EarlyEvents } from './gated-handler.js';
 import { getEntity, inTransaction } from './gated-handler.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../event-store.js';
-import { ParkedOrigin } from './parked-events.js';
+import { ParkedSource } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
 import { checkForRoundedKey } from './rounded-keys.js';
 
@@ -26,8 +26,8 @@ export class VersionGate {
 
   /** Resolves when the event may be acked: it was applied, now or earlier, or it is parked. */
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
-    const { origin } = delivery;
-    if (origin instanceof ParkedOrigin) return this.handleParked(origin, data, delivery);
+    const { source } = delivery;
+    if (source instanceof ParkedSource) return this.handleParked(source, data, delivery);
     const entity = getEntity(this.options, this.handler.service, data, delivery.message);
     const outcome = await this.applyOrPark(entity, data, delivery);
     if (outcome === 'parked') return 'skipped';
@@ -46,19 +46,19 @@ export class VersionGate {
 
   /** A parked event is removed from the event store in the transaction that applies it. */
   private async handleParked(
-    origin: ParkedOrigin,
+    source: ParkedSource,
     data: unknown,
     delivery: HandlerDelivery,
   ): Promise<'skipped' | undefined> {
-    const { consumer, stream, key, version, subject, sequence } = origin.parked;
+    const { consumer, stream, key, version, subject, sequence } = source.parked;
     const { first, mode, unknownKey } = this.options;
     const entity = { consumer, stream, key, version, first, mode, unknownKey };
-    const outcome = await this.applyParked(entity, origin.parked.attempts, data, delivery);
+    const outcome = await this.applyParked(entity, source.parked.attempts, data, delivery);
     if (outcome === 'early' || outcome === 'elsewhere') return 'skipped';
     const attributes = { subject, sequence, handler: this.handler.name, stream, key, version };
     this.setup.emit({ type: 'unparked', ...attributes, outcome: isNext(outcome) ? 'counted' : 'stale' });
-    this.early.applied(origin.parked);
-    origin.applied(outcome !== 'next');
+    this.early.applied(source.parked);
+    source.applied(outcome !== 'next');
     return isNext(outcome) ? undefined : 'skipped';
   }
 
@@ -206,11 +206,11 @@ class StillEarly extends Error {}
 
 /** The handler's view of a parked event, which was acked when it was parked. */
 function ackedBefore(delivery: HandlerDelivery): HandlerDelivery {
-  const { message, headers } = delivery;
+  const { message, headers, source } = delivery;
   const failedWith = (error: unknown): void => delivery.failedWith(error);
   const isLastAttempt = (): boolean => delivery.isLastAttempt();
   return {
-    ...{ message, headers, ack: () => undefined, isSettled: () => true, isLastAttempt, failedWith },
+    ...{ message, headers, source, ack: () => undefined, isSettled: () => true, isLastAttempt, failedWith },
     set waitsFor(what: string | undefined) {
       delivery.waitsFor = what;
     },

@@ -1,4 +1,3 @@
-import type { Clock } from '../../core/clock.js';
 import { DeadLetterAssembler, parseDeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
 import type { DeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
 import {
@@ -12,7 +11,8 @@ import {
   unwrapFailedReplay,
 } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
-import type { Delivery, Origin } from '../../core/delivery/delivery.js';
+import type { Delivery } from '../../core/delivery/delivery.js';
+import type { Source } from '../../core/delivery/sources.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
@@ -38,7 +38,6 @@ export class ReplayInbox {
 
   constructor(
     private readonly group: ReplayGroup,
-    private readonly clock: Clock,
     private readonly driver: Driver,
   ) {
     const { service, deadLetterSubject, handlers } = group;
@@ -125,8 +124,8 @@ export class ReplayInbox {
     const handler = this.resolveHandler(deadLetter);
     return new Promise((resolve) => {
       dispatch(handler, message, {
-        pendingMessage: delivery.message,
-        ackWaitLeftMs: () => delivery.arrivedAtMs + this.options.ackWaitMs - this.clock.nowMs(),
+        kind: 'replayed',
+        carrier: delivery,
         left: (isSettled) => resolve(isSettled ? undefined : 'left'),
       });
     });
@@ -202,7 +201,7 @@ export interface ReplayGroup {
 }
 
 /** Hands an event to a handler's `DeliveryPipeline`. */
-type Dispatch = (handler: SubscribableHandler, message: DriverMessage, origin: Origin) => void;
+type Dispatch = (handler: SubscribableHandler, message: DriverMessage, source: Source) => void;
 
 /** The replay groups of a server: one per dead-letter subject and service, where a `podName` counts as a service too. */
 export function toReplayGroups(handlers: readonly SubscribableHandler[]): ReplayGroup[] {

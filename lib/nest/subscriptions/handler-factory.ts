@@ -99,8 +99,8 @@ export class HandlerFactory {
       decode: ({ data }) => inbox.decode(data),
       // The pipeline passes on the result of `decode`.
       handle: (replay, delivery) =>
-        inbox.replay(replay as Replay, delivery, (handler, message, origin) =>
-          this.getPipeline(handler).take(message, origin),
+        inbox.replay(replay as Replay, delivery, (handler, message, source) =>
+          this.getPipeline(handler).take(message, source),
         ),
       // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
       emit: (event) => {
@@ -189,7 +189,7 @@ export class HandlerFactory {
       service: hasServiceRecords ? service : podName,
       subject,
       options,
-      take: (message, origin) => this.getPipeline(handler).take(message, origin),
+      take: (message, source) => this.getPipeline(handler).take(message, source),
       run: async (data, delivery, transaction) => {
         const { sequence } = delivery.message;
         try {

@@ -192,10 +192,10 @@ export class Subscriptions {
   }
 
   private openReplayInbox(group: ReplayGroup, groups: readonly ReplayGroup[]): Promise<void> {
-    const { driver, clock, events } = this.context;
+    const { driver, events } = this.context;
     const subject = replaySubject(group.deadLetterSubject);
     const findProblem = (): Promise<string | undefined> | undefined => {
-      const others = groups.filter((other) => other !== group).map((other) => new ReplayInbox(other, clock, driver));
+      const others = groups.filter((other) => other !== group).map((other) => new ReplayInbox(other, driver));
       return driver.findDurableProblem?.(subject, group.service, others.map(toSubscriptionIdentity));
     };
     return this.startup.optional.open('dead letters cannot be replayed to their handlers', async () => {
@@ -203,7 +203,7 @@ export class Subscriptions {
       const problem = isPodGroup(group) ? await findProblem() : undefined;
       const isTemporary = problem !== undefined;
       if (isTemporary) events.log.warn(`replays on "${subject}" reach this pod only while it runs: ${problem}`);
-      const inbox = new ReplayInbox({ ...group, isTemporary }, clock, driver);
+      const inbox = new ReplayInbox({ ...group, isTemporary }, driver);
       await this.subscribe(this.factory.createReplaySubscription(inbox));
     });
   }

@@ -1,21 +1,23 @@
 import { describe, expect, it } from 'vitest';
-import type { Origin } from '../../../../lib/core/delivery/delivery.js';
+import type { Source } from '../../../../lib/core/delivery/sources.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { settled } from '../../../support/fake-clock.js';
 import { PipelineHarness, makeMessage } from '../../../support/pipeline-harness.js';
 
 /** Submits an event from a source other than the server, and records the calls to that source. */
-async function take(harness: PipelineHarness, sequence: number, kind: 'parked' | 'replayed', ackWaitLeftMs = Infinity) {
+async function take(harness: PipelineHarness, sequence: number, kind: 'parked' | 'replayed', ackDeadlineMs = Infinity) {
   const reported: string[] = [];
-  const origin: Origin = {
-    ackWaitLeftMs: () => ackWaitLeftMs - harness.clock.nowMs(),
+  const message = makeMessage(sequence);
+  const source: Source = {
+    kind,
+    ...(kind === 'replayed' && { carrier: { message, ackDeadlineMs } }),
     left: (isSettled) => void reported.push(isSettled ? 'settled' : 'left'),
     ...(kind === 'parked' && {
       postpone: async (_error, deliveries, laterMs) => void reported.push(`postponed ${deliveries} ${laterMs}`),
       remove: async () => void reported.push('removed'),
     }),
   };
-  harness.pipeline.take(makeMessage(sequence), origin);
+  harness.pipeline.take(message, source);
   await settled();
   return reported;
 }

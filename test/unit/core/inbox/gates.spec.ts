@@ -64,8 +64,8 @@ class Orders {
     this.handler = {
       ...{ name, service: 'orders', subject: 'ticket:updated' },
       options: resolveSubscriptionOptions({ version, ...options }, {}, { owner: name }),
-      take: (message, origin) => {
-        if (message.subject !== this.pausedSubject) this.pipeline.take(message, origin);
+      take: (message, source) => {
+        if (message.subject !== this.pausedSubject) this.pipeline.take(message, source);
       },
       run: async (data) => {
         const event = (data as Event).join('.');
@@ -102,6 +102,7 @@ class Orders {
     const data = [key, version] as const;
     const delivery: HandlerDelivery = {
       message: this.createMessage(data, 0),
+      source: { kind: 'delivered' },
       ack: () => void this.acked.push(data.join('.')),
       isSettled: () => false,
     };
