@@ -5,7 +5,7 @@ import { inspect } from 'node:util';
 
 import { nsPerMs } from '../core/clock.js';
 import { retainShape } from '../core/kept-shapes.js';
-import type { HandlerDelivery } from '../core/delivery/delivery.js';
+import type { HandlerDelivery } from '../core/delivery/run.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { BatchRun } from '../core/inbox/batch-run.js';

@@ -1,5 +1,5 @@
 import type { MessageHandler } from '@nestjs/microservices';
-import type { Delivery } from '../core/delivery/delivery.js';
+import type { HandlerDelivery } from '../core/delivery/run.js';
 import { untilComplete } from '../nest/handlers/until-complete.js';
 import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';
@@ -34,7 +34,7 @@ class HandlerRuns {
   private readonly begun = new Set<string>();
   /** Events whose latest run has thrown, which was reported already. */
   private readonly thrown = new Set<string>();
-  private readonly uncommitted = new Map<Delivery, { key: string; data: unknown; context: StanContext }>();
+  private readonly uncommitted = new Map<HandlerDelivery, { key: string; data: unknown; context: StanContext }>();
 
   constructor(private readonly watcher: HandlerWatcher) {}
 
@@ -42,7 +42,7 @@ class HandlerRuns {
     const run = async (data: unknown, context: unknown): Promise<unknown> => {
       if (!isStanContext(context)) return callback(data, context);
       const key = toKey({ subject: context.getSubject(), sequence: context.getSequence() });
-      const [delivery, transaction] = context.getArgs() as unknown as [Delivery, unknown];
+      const [delivery, transaction] = context.getArgs() as unknown as [HandlerDelivery, unknown];
       this.begun.add(key);
       this.thrown.delete(key);
       // A transaction is repeated after a conflict.

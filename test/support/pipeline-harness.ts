@@ -1,7 +1,7 @@
 import type { DeadLetter } from '../../lib/core/dead-letters/dead-letter.js';
 import type { DeliveryEvent } from '../../lib/core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../lib/core/delivery/delivery-pipeline.js';
-import type { Delivery } from '../../lib/core/delivery/delivery.js';
+import type { Run } from '../../lib/core/delivery/run.js';
 import type { Quota } from '../../lib/core/delivery/quota.js';
 import { resolveSubscriptionOptions } from '../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../lib/core/options/subscription.js';
@@ -20,7 +20,7 @@ export class LaterFailure extends Error {
 /** One run of the test's handler, which ends when the test says so. */
 export interface HandlerRun {
   readonly data: unknown;
-  readonly delivery: Delivery;
+  readonly delivery: Run;
   readonly sequence: number;
   /** Pass `'skipped'` to report that the handler did not need to run. */
   succeed(outcome?: 'skipped' | 'left'): Promise<void>;
@@ -53,7 +53,7 @@ export class PipelineHarness {
   /** Reads the bytes of an event. */
   decode: (bytes: Buffer) => unknown = decodeJson;
   /** A synchronous handler that replaces the one that the test completes. */
-  handleAtOnce: ((data: unknown, delivery: Delivery) => void) | undefined;
+  handleAtOnce: ((data: unknown, delivery: Run) => void) | undefined;
   /** Called with each delivery event. */
   onEvent: (event: DeliveryEvent) => void = () => undefined;
 
@@ -104,7 +104,7 @@ export class PipelineHarness {
     return this.events.filter((event): event is Extract<DeliveryEvent, { type: Type }> => event.type === type);
   }
 
-  private handle(data: unknown, delivery: Delivery): Promise<unknown> | undefined {
+  private handle(data: unknown, delivery: Run): Promise<unknown> | undefined {
     if (this.handleAtOnce !== undefined) {
       this.handleAtOnce(data, delivery);
       return undefined;

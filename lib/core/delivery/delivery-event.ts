@@ -4,7 +4,7 @@ import type { DeadLetterFailedError } from '../errors/delivery.js';
 import type { ResolvedSubscriptionOptions, UndecodablePolicy } from '../options/subscription.js';
 import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeadLetterRequests } from '../dead-letters/dead-letter-requests.js';
-import type { Delivery } from './delivery.js';
+import type { Run } from './run.js';
 import type { FailureClassifier } from './classify-failure.js';
 import type { Quota } from './quota.js';
 
@@ -192,7 +192,7 @@ export interface DeliveryPipelineSetup {
    * Runs the handler, and rejects if it fails. Resolves with `skipped` if the handler did not need to run, or with
    * `left` to have the event redelivered without a failure. Returns undefined if the handler finished synchronously.
    */
-  readonly handle: (data: unknown, delivery: Delivery) => Promise<unknown> | undefined;
+  readonly handle: (data: unknown, run: Run) => Promise<unknown> | undefined;
   readonly classifier: FailureClassifier;
   /** Stores a dead letter; resolves once the server has it. */
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;

@@ -7,11 +7,13 @@ import { isSingleSlotMember } from '../options/single-slot.js';
 import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
+import type { Run } from './run.js';
 import { redeliveryTimeoutMs } from './failure-memory.js';
 import type { FailureMemory } from './failure-memory.js';
 import { FailurePolicy } from './failure-policy.js';
 import type { FailureDecision } from './failure-policy.js';
 import { classifyFailure } from './classify-failure.js';
+import type { Thrown } from './classify-failure.js';
 import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
 import type { FailureTally, OutageDetector } from './outage-detector.js';
@@ -33,13 +35,27 @@ export class FailureHandler {
   }
 
   /** Resolves with the delay before an in-process retry, or with undefined if there is none. */
-  async handlerFailed(delivery: Delivery, error: unknown, failureContext: FailureContext): Promise<number | undefined> {
+  async failed(run: Run, thrown: Thrown, failureContext: FailureContext): Promise<number | undefined> {
+    if (thrown.isDecoding !== true || classifyFailure(thrown, this.setup.classifier).kind !== 'undecodable')
+      return this.handlerFailed(run, thrown.error, failureContext);
+    await this.decodeFailed(run.event, thrown.error);
+    return undefined;
+  }
+
+  /** Call it before the ack. A `RetryLaterException` does not count as an earlier failure. */
+  succeeded({ message }: Delivery): void {
+    const failure =
+      message.redeliveryCount === 0 ? undefined : this.failures.get(message.sequence, message.timestampNs);
+    this.outages?.succeeded(failure === undefined || failure.deferMs !== undefined ? 0 : failure.deliveries);
+  }
+
+  private async handlerFailed(run: Run, error: unknown, failureContext: FailureContext): Promise<number | undefined> {
+    const { event: delivery, replacedErrors: replaced } = run;
     if (delivery.isSettled()) {
-      this.report(delivery, error, delivery.message.redeliveryCount + 1, 'lost');
+      this.report(run, error, delivery.message.redeliveryCount + 1, 'lost');
       return undefined;
     }
     const deliveries = this.countDeliveries(delivery);
-    const replaced = delivery.takeThrown();
     const tally = this.assessFailure(delivery, error, replaced);
     const decision = this.policy.decide({
       error,
@@ -51,12 +67,12 @@ export class FailureHandler {
       mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
       isAtFault: tally === undefined || this.outages?.isAtFault(tally) === true,
       isReplayed: isReplayed(delivery),
-      announcedAsLast: delivery.announcedAsLast,
+      announcedAsLast: run.announcedAsLast,
     });
     const isCounted = !isStoreUnavailable(error);
     const shown = isCounted ? deliveries : delivery.message.redeliveryCount + 1;
     const step = { ...(isCounted && this.describeLimit(delivery)), ...this.describeDelay(decision) };
-    this.report(delivery, error, shown, toAfterFailure(decision, delivery), step);
+    this.report(run, error, shown, toAfterFailure(decision, delivery), step);
     if (decision.action === 'retry') return decision.afterMs;
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
     if (!isCounted) delivery.discount();
@@ -68,26 +84,20 @@ export class FailureHandler {
   }
 
   /** See `StanContext.isLastAttempt()`. The result binds the decision that follows a failure of this run. */
-  isLastAttempt(delivery: Delivery, failureContext: FailureContext): boolean {
+  isLastAttempt(delivery: Delivery, failureContext: FailureContext): boolean | undefined {
     const isReplay = isReplayed(delivery);
     // The outage rule depends on the error and on other events, so it cannot be predicted.
-    if (this.outages !== undefined && !isReplay) return false;
-    delivery.announcedAsLast = this.policy.isLastAttempt({
+    if (this.outages !== undefined && !isReplay) return undefined;
+    return this.policy.isLastAttempt({
       deliveries: isReplay ? (delivery.pending?.message.redeliveryCount ?? 0) + 1 : this.countDeliveries(delivery),
       tries: delivery.tries,
       ...failureContext,
       isReplayed: isReplay,
     });
-    return delivery.announcedAsLast;
-  }
-
-  /** Whether a decoding error means that the payload is invalid. */
-  isUndecodable(error: unknown): boolean {
-    return classifyFailure({ error, isDecoding: true }, this.setup.classifier).kind === 'undecodable';
   }
 
   /** Applies `onUndecodable` to a delivery whose payload could not be decoded. */
-  async decodeFailed(delivery: Delivery, cause: unknown): Promise<void> {
+  private async decodeFailed(delivery: Delivery, cause: unknown): Promise<void> {
     const { message } = delivery;
     const policy = this.setup.options.onUndecodable;
     const error =
@@ -223,15 +233,9 @@ export class FailureHandler {
     return { retryInMs: decision.notBeforeMs, maxDeliveries: backoffMs.length + 1 };
   }
 
-  private report(
-    delivery: Delivery,
-    error: unknown,
-    deliveries: number,
-    next: AfterFailure,
-    step?: DeliveryStep,
-  ): void {
-    const { tries, message } = delivery;
-    const timing = delivery.timingAt(this.setup.clock.nowMs());
+  private report(run: Run, error: unknown, deliveries: number, next: AfterFailure, step?: DeliveryStep): void {
+    const { tries, message } = run.event;
+    const timing = run.timingAt(this.setup.clock.nowMs());
     const attributes = { ...getMessageAttributes(this.setup, message), ...timing };
     const isRepeated = (next === 'retry' || next === 'redelivery') && this.outages?.isRepeated() === true;
     this.setup.emit({

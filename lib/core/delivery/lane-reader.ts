@@ -13,6 +13,7 @@ import type { Delivery } from './delivery.js';
  * others.
  */
 export class LaneReader {
+  private readonly started = new Map<Delivery, number>();
   private first: Reading | undefined;
   private last: Reading | undefined;
   private cancelTimeout: (() => void) | undefined;
@@ -21,6 +22,11 @@ export class LaneReader {
     private readonly setup: LaneReaderSetup,
     private readonly enter: (arrival: Arrival, read: ReadDelivery) => void,
   ) {}
+
+  /** The events whose asynchronous deserializer is running, each with its start in real time. */
+  get decoding(): ReadonlyMap<Delivery, number> {
+    return this.started;
+  }
 
   arrive(arrival: Arrival): void {
     const read = this.read(arrival.delivery.message);
@@ -40,6 +46,7 @@ export class LaneReader {
   clear(): void {
     this.first = undefined;
     this.last = undefined;
+    this.started.clear();
     this.cancelTimeout?.();
   }
 
@@ -47,11 +54,9 @@ export class LaneReader {
     const reading: Reading = { arrival, read: undefined, isSkipped: false, next: undefined };
     this.push(reading);
     const { delivery } = arrival;
-    delivery.runningSinceMs = realTimeOf(this.setup.clock).nowMs();
-    delivery.waitsFor = 'its deserializer or contract';
+    this.started.set(delivery, realTimeOf(this.setup.clock).nowMs());
     void read.then((result) => {
-      delivery.runningSinceMs = undefined;
-      delivery.waitsFor = undefined;
+      this.started.delete(delivery);
       reading.read = result;
       if (reading.isSkipped) this.enter(arrival, result);
       else this.flush();

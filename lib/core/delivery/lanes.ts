@@ -20,7 +20,7 @@ export class Lanes {
   private readonly awaited = new Map<number, LaneEntry>();
   /** The data that was decoded to find the lane, until the first run takes it. */
   private readonly reads = new Map<Delivery, ReadDelivery>();
-  private readonly reader: LaneReader;
+  readonly reader: LaneReader;
 
   constructor(private readonly setup: LanesSetup) {
     this.reader = new LaneReader(setup, (arrival, read) => this.enter(arrival, read));

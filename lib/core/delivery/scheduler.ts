@@ -1,4 +1,4 @@
-import { realTimeOf, setImmediate } from '../clock.js';
+import { setImmediate } from '../clock.js';
 import { IdleSignal } from '../synchronization.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
@@ -16,8 +16,6 @@ export class Scheduler {
   private readonly lanes: Lanes | undefined;
   private readonly ackedOnArrival: boolean;
   private running = 0;
-  /** The asynchronous runs of events that were acked on arrival, which the guard does not track. */
-  private readonly ackedRuns = new Set<Delivery>();
   /** How many handlers may run before the event loop has had a turn; see `maxBurst`. */
   private burstLimit = maxBurst;
   private isNextBurstScheduled = false;
@@ -62,11 +60,9 @@ export class Scheduler {
     return this.running;
   }
 
-  /** The deliveries whose handler or deserializer is running asynchronously. */
-  listRunning(): Delivery[] {
-    if (this.running === 0 && this.lanes === undefined) return [];
-    const deliveries = new Set([...this.guard.deliveries(), ...this.ackedRuns]);
-    return [...deliveries].filter(({ runningSinceMs }) => runningSinceMs !== undefined);
+  /** The events that are being decoded to find their lane, each with the start of that in real time. */
+  get decoding(): ReadonlyMap<Delivery, number> | undefined {
+    return this.lanes?.reader.decoding;
   }
 
   /** The sequences of the events behind which later events wait in a lane. */
@@ -97,13 +93,8 @@ export class Scheduler {
     return this.lanes === undefined ? this.setup.decode(delivery.message) : this.lanes.getData(delivery);
   }
 
-  /** Whether ending a run synchronously starts the next one. If so, the caller must end runs asynchronously. */
-  startsNextAtEnd(): boolean {
-    return this.lanes !== undefined;
-  }
-
   /** Starts a delivery after a delay, during which it does not occupy a concurrency slot. */
-  hold(delivery: Delivery, forMs: number): void {
+  private hold(delivery: Delivery, forMs: number): void {
     delivery.state = 'held';
     delivery.cancelHold = this.setup.clock.after(forMs, () => {
       delivery.cancelHold = undefined;
@@ -113,18 +104,13 @@ export class Scheduler {
     });
   }
 
-  /** Call it when a handler continues asynchronously. Hot path: synchronous runs cannot hang, and read no clock. */
-  watch(delivery: Delivery): void {
-    delivery.runningSinceMs ??= realTimeOf(this.setup.clock).nowMs();
-    if (this.ackedOnArrival) this.ackedRuns.add(delivery);
-  }
-
   /** Frees the slot of a finished run, and its lane unless the delivery is held for a retry. */
-  ended(delivery: Delivery): void {
+  ended(delivery: Delivery, retryInMs?: number): void {
     this.running -= 1;
-    if (this.ackedOnArrival) this.ackedRuns.delete(delivery);
     this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
-    if (delivery.state === 'running') this.leave(delivery);
+    // A `handlerError` listener may have stopped the pipeline.
+    if (retryInMs !== undefined && this.isOpen()) this.hold(delivery, retryInMs);
+    else this.leave(delivery);
     this.startWaiting();
     this.idle.check();
   }
@@ -134,17 +120,15 @@ export class Scheduler {
     this.lanes?.settled(delivery);
   }
 
-  /** How long a delivery may still wait here before another process may receive the event. */
-  ackWaitLeftMs(delivery: Delivery): number {
-    return (delivery.pending?.ackDeadlineMs ?? Infinity) - this.setup.clock.nowMs();
-  }
-
   /** Whether enough ack wait is left to start. Otherwise another process may run the event concurrently. */
   private isInTime(delivery: Delivery): boolean {
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be
     // lost soon.
     const isPinned = delivery.message.release !== undefined;
-    return this.ackWaitLeftMs(delivery) > (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0);
+    return (
+      delivery.ackWaitLeftMs(this.setup.clock.nowMs()) >
+      (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0)
+    );
   }
 
   /**

@@ -8,6 +8,8 @@ import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { Delivery } from './delivery.js';
 import { redeliveryTimeoutMs } from './failure-memory.js';
 import type { Failure, FailureMemory } from './failure-memory.js';
+import type { Run } from './run.js';
+import type { Runner } from './runner.js';
 import type { Scheduler } from './scheduler.js';
 import type { UnackedEvents } from './unacked-events.js';
 
@@ -23,6 +25,7 @@ export class StallDetector {
   constructor(
     private readonly setup: DeliveryPipelineSetup,
     private readonly scheduler: Scheduler,
+    private readonly runner: Runner,
     private readonly failures: FailureMemory,
     private readonly unacked: UnackedEvents,
   ) {}
@@ -48,10 +51,13 @@ export class StallDetector {
   findHangingRuns(): HangingRun[] {
     const { clock, options } = this.setup;
     const nowMs = realTimeOf(clock).nowMs();
-    const hanging = this.scheduler.listRunning().flatMap((delivery) => {
-      const forMs = stalledForMs({ sinceMs: delivery.runningSinceMs ?? nowMs, ackWaitMs: options.ackWaitMs }, nowMs);
-      return forMs === undefined ? [] : { delivery, forMs };
-    });
+    const hanging: HangingRun[] = [];
+    const check = (event: Delivery, sinceMs: number, run?: Run): void => {
+      const forMs = stalledForMs({ sinceMs, ackWaitMs: options.ackWaitMs }, nowMs);
+      if (forMs !== undefined) hanging.push({ event, run, forMs });
+    };
+    for (const [run, sinceMs] of this.runner.running) check(run.event, sinceMs, run);
+    for (const [event, sinceMs] of this.scheduler.decoding ?? []) check(event, sinceMs);
     return hanging.sort((one, other) => other.forMs - one.forMs);
   }
 
@@ -70,7 +76,7 @@ export class StallDetector {
     const { service, pattern, handlerName: handler, options, clock } = this.setup;
     const { maxDeliveries, deadLetter } = options;
     const common = { service, pattern, handler, maxDeliveries, canDeadLetter: deadLetter !== undefined };
-    const hanging = this.findHangingRuns().map(({ delivery: { message, source }, forMs }): FailingEvent => {
+    const hanging = this.findHangingRuns().map(({ event: { message, source }, forMs }): FailingEvent => {
       const { subject, sequence, timestampNs, redeliveryCount } = message;
       const error = this.failures.get(sequence, timestampNs)?.lastError ?? '';
       const details = { subject, sequence, deliveries: redeliveryCount + 1, error, forMs: Math.round(forMs) };
@@ -111,11 +117,12 @@ export class StallDetector {
   private findHangingStall(): HandlerStall | undefined {
     const [longest, ...others] = this.findHangingRuns();
     if (longest === undefined) return undefined;
-    const { message, pending, waitsFor } = longest.delivery;
+    const { message, pending } = longest.event;
+    const waitsFor = longest.run === undefined ? 'its deserializer or contract' : longest.run.waitsFor;
     const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
     const fix =
       waitsFor === undefined ? 'give its calls a timeout, or raise ackWaitMs if it needs that long' : undefined;
-    const skip = longest.delivery.canBeAbandoned() ? this.describeSkip(pending?.message ?? message) : undefined;
+    const skip = longest.run?.canBeAbandoned() === true ? this.describeSkip(pending?.message ?? message) : undefined;
     return this.toStall('hanging', message, longest.forMs, {
       cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,
       lastError: this.failures.get(message.sequence, message.timestampNs)?.lastError,
@@ -202,7 +209,9 @@ export interface HandlerStall extends Stall {
 }
 
 interface HangingRun {
-  readonly delivery: Delivery;
+  readonly event: Delivery;
+  /** Undefined while the event is decoded to find its lane. */
+  readonly run: Run | undefined;
   readonly forMs: number;
 }
 

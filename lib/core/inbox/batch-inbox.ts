@@ -1,4 +1,4 @@
-import type { HandlerDelivery } from '../delivery/delivery.js';
+import type { HandlerDelivery } from '../delivery/run.js';
 import { EventStoreError, isStoreUnavailable } from '../errors/stores-and-tools.js';
 import type { StanEventStore } from '../event-store.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';

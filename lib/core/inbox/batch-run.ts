@@ -1,5 +1,5 @@
 import type { Clock } from '../clock.js';
-import type { HandlerDelivery } from '../delivery/delivery.js';
+import type { HandlerDelivery } from '../delivery/run.js';
 import { BatchRerunError } from '../errors/delivery.js';
 import type { InboxOptions } from '../options/exactly-once.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';

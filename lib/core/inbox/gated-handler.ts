@@ -5,7 +5,7 @@ import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { FailureClassifier } from '../delivery/classify-failure.js';
 import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';
-import type { HandlerDelivery } from '../delivery/delivery.js';
+import type { HandlerDelivery } from '../delivery/run.js';
 import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { MissingEventIdError } from '../errors/delivery.js';

@@ -1,10 +1,8 @@
-import type { HandlerDelivery } from '../delivery/delivery.js';
-import { UnfinishedHandlerError, withRunningHandler } from '../errors/delivery.js';
+import { isUnfinished, withRunningHandler } from '../errors/delivery.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import type { GatedHandler, GateSetup, Gate } from './gated-handler.js';
 import { EarlyEvents } from './gated-handler.js';
 import type { ParkedStream } from '../event-store.js';
-import { stallLimitMs } from '../problems.js';
 import { InboxGate } from './inbox-gate.js';
 import { ParkedEvents } from './parked-events.js';
 import { ParkedSweeper } from './parked-sweeper.js';
@@ -111,24 +109,21 @@ export class Gates {
 
   private withWaitTracking(handler: GatedHandler): GatedHandler {
     const run: GatedHandler['run'] = async (data, delivery, transaction) => {
-      assertNotAbandoned(delivery);
+      const { signal } = delivery;
+      signal.throwIfAborted();
       delivery.waitsFor = undefined;
       try {
         await new Promise<void>((resolve, reject) => {
-          const { subject, sequence } = delivery.message;
-          // For this error the adapters make sure that the handler's later writes fail.
-          delivery.rollBack = () => {
-            const error = new UnfinishedHandlerError(subject, sequence, stallLimitMs(handler.options.ackWaitMs));
-            reject(withRunningHandler(error, running));
-          };
           const running = handler.run(data, delivery, transaction);
           running.then(resolve, reject);
+          // For this error the adapters roll back, and make sure that the handler's later writes fail.
+          signal.addEventListener('abort', () => {
+            if (isUnfinished(signal.reason)) reject(withRunningHandler(signal.reason, running));
+          });
         });
       } finally {
-        delivery.rollBack = undefined;
         delivery.waitsFor = 'the event store to end its transaction';
       }
-      assertNotAbandoned(delivery);
     };
     return { ...handler, run };
   }
@@ -147,11 +142,6 @@ export class Gates {
 const waitBeforeHandler =
   'the event store: a free connection, or a lock of a handler that hangs, which idle_in_transaction_session_timeout of ' +
   'Postgres releases';
-
-/** Rolls the transaction back: the event is a dead letter, and takes effect only if it is replayed. */
-function assertNotAbandoned({ isAbandoned }: HandlerDelivery): void {
-  if (isAbandoned === true) throw new Error('the event was dead-lettered while its handler was running');
-}
 
 function describeOutage(reason: string): string {
   return `events are redelivered until the event store works: ${reason}`;

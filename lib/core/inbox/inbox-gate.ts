@@ -1,5 +1,5 @@
 import type { InboxOptions } from '../options/exactly-once.js';
-import type { HandlerDelivery } from '../delivery/delivery.js';
+import type { HandlerDelivery } from '../delivery/run.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { getMessageId, inTransaction } from './gated-handler.js';
 import { checkForRoundedKey } from './rounded-keys.js';

@@ -1,7 +1,7 @@
 import type { UnusableKeyError } from '../errors/delivery.js';
 import { EventStoreError } from '../errors/stores-and-tools.js';
 import type { ResolvedVersionOptions } from '../options/exactly-once.js';
-import type { HandlerDelivery } from '../delivery/delivery.js';
+import type { HandlerDelivery } from '../delivery/run.js';
 import type { GatedHandler, GateSetup, EarlyEvents } from './gated-handler.js';
 import { getEntity, inTransaction } from './gated-handler.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../event-store.js';
@@ -82,7 +82,7 @@ export class VersionGate {
         const outcome = taken.attempts > attempts ? 'early' : await store.advance(tx, entity);
         found.isEarly = outcome === 'early';
         if (found.isEarly) throw new StillEarly();
-        if (isNext(outcome)) await run(() => this.handler.run(data, ackedBefore(delivery), tx));
+        if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx));
         const rounded = outcome === 'stale' ? this.checkKey(entity, data, delivery) : undefined;
         // Through `run`, so that it counts as a failure of the event, not of the store.
         if (rounded !== undefined) await run(() => Promise.reject(rounded));
@@ -203,22 +203,6 @@ function isNext(outcome: Advance): outcome is 'next' | 'nextAndParked' {
 
 /** Thrown to roll back the transaction of a parked event that is still early. */
 class StillEarly extends Error {}
-
-/** The handler's view of a parked event, which was acked when it was parked. */
-function ackedBefore(delivery: HandlerDelivery): HandlerDelivery {
-  const { message, headers, source } = delivery;
-  const failedWith = (error: unknown): void => delivery.failedWith(error);
-  const isLastAttempt = (): boolean => delivery.isLastAttempt();
-  return {
-    ...{ message, headers, source, ack: () => undefined, isSettled: () => true, isLastAttempt, failedWith },
-    set waitsFor(what: string | undefined) {
-      delivery.waitsFor = what;
-    },
-    set rollBack(rollBack: (() => void) | undefined) {
-      delivery.rollBack = rollBack;
-    },
-  };
-}
 
 /** How often an early event checks whether another process has applied its predecessor. Unit: milliseconds. */
 const pollMs = 30;

@@ -11,7 +11,7 @@ import {
   unwrapFailedReplay,
 } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
-import type { Delivery } from '../../core/delivery/delivery.js';
+import type { Run } from '../../core/delivery/run.js';
 import type { Source } from '../../core/delivery/sources.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { covers } from '../../core/options/subject-patterns.js';
@@ -66,7 +66,7 @@ export class ReplayInbox {
    * `left` if it must be redelivered. Each service on a dead-letter subject receives its own copy, so those of other
    * services are acked immediately.
    */
-  replay(replay: Replay, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
+  replay(replay: Replay, delivery: Run, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
     const { service } = replay;
     if (service !== this.service && !this.group.handlers.some((handler) => handler.service === service))
       return undefined;
@@ -115,7 +115,7 @@ export class ReplayInbox {
     );
   }
 
-  private dispatch(deadLetter: DeadLetter, delivery: Delivery, dispatch: Dispatch): Promise<'left' | undefined> {
+  private dispatch(deadLetter: DeadLetter, delivery: Run, dispatch: Dispatch): Promise<'left' | undefined> {
     const ack = (): boolean => {
       delivery.ack();
       return true;
@@ -125,7 +125,7 @@ export class ReplayInbox {
     return new Promise((resolve) => {
       dispatch(handler, message, {
         kind: 'replayed',
-        carrier: delivery,
+        carrier: delivery.event,
         left: (isSettled) => resolve(isSettled ? undefined : 'left'),
       });
     });

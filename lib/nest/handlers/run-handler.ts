@@ -1,4 +1,4 @@
-import type { HandlerDelivery } from '../../core/delivery/delivery.js';
+import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { ignoreRejection } from '../../core/errors/describe.js';
 import { BatchRun } from '../../core/inbox/batch-run.js';
 import type { BatchScope } from '../../core/inbox/batch-run.js';

@@ -2,7 +2,7 @@ import type { ArgumentsHost } from '@nestjs/common';
 import { throwError } from 'rxjs';
 import type { Observable } from 'rxjs';
 
-import type { HandlerDelivery } from '../../core/delivery/delivery.js';
+import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { isError } from '../../core/errors/describe.js';
 import { installedVersion } from '../../core/errors/installed-version.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { isDoneWithin } from '../../core/clock.js';
-import type { HandlerDelivery } from '../../core/delivery/delivery.js';
+import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { hasBrand } from '../../core/errors/base.js';
 import { UnfinishedHandlerError, withRunningHandler } from '../../core/errors/delivery.js';
 import { IdleSignal } from '../../core/synchronization.js';

@@ -5,7 +5,7 @@ import type { StanSubscriptionOptions } from '../../../../lib/core/options/subsc
 import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
 import { DeadLetterRequests } from '../../../../lib/core/dead-letters/dead-letter-requests.js';
 import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
-import type { HandlerDelivery } from '../../../../lib/core/delivery/delivery.js';
+import type { HandlerDelivery } from '../../../../lib/core/delivery/run.js';
 import type { GatedHandler } from '../../../../lib/core/inbox/gated-handler.js';
 import { Gates } from '../../../../lib/core/inbox/gates.js';
 import { ProblemRegistry } from '../../../../lib/core/problems.js';
@@ -103,6 +103,7 @@ class Orders {
     const delivery: HandlerDelivery = {
       message: this.createMessage(data, 0),
       source: { kind: 'delivered' },
+      signal: new AbortController().signal,
       ack: () => void this.acked.push(data.join('.')),
       isSettled: () => false,
     };
