@@ -3,7 +3,8 @@ import type { DriverMessage } from '../driver/driver.js';
 import { PeriodicTask } from '../periodic-task.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
-import type { Delivery } from './delivery.js';
+import type { EventTable } from './event-table.js';
+import type { TrackedEvent } from './tracked-event.js';
 
 /** Times the ack waits of a handler's events, extends them if the broker can, and warns when they run out. */
 export class AckWaits {
@@ -11,13 +12,13 @@ export class AckWaits {
   /** The time of the socket read that is being dispatched. */
   private readAtMs: number | undefined = undefined;
   /** The last event of that read whose handler finished synchronously. */
-  private lastOfRead: Delivery | undefined = undefined;
+  private lastOfRead: TrackedEvent | undefined = undefined;
   private hasWarned = false;
   private orderWarnedAtMs = -Infinity;
 
   constructor(
     private readonly setup: DeliveryPipelineSetup,
-    private readonly listHere: () => Delivery[],
+    private readonly table: EventTable,
   ) {
     const intervalMs = setup.options.ackWaitMs / extensionsPerAckWait;
     this.extensions = new PeriodicTask({ clock: setup.clock, intervalMs, run: () => this.extendAll() });
@@ -42,7 +43,7 @@ export class AckWaits {
   }
 
   /** Call it at the end of a run. */
-  check(event: Delivery): void {
+  check(event: TrackedEvent): void {
     if (event.source.kind !== 'delivered') return;
     if (event.arrivedAtMs === this.readAtMs) {
       // The last event of a read has waited longest, so only it is checked.
@@ -82,7 +83,7 @@ export class AckWaits {
   /** Waiting events are included, or the server could redeliver them to another process before they start. */
   private extendAll(): void {
     const nowMs = this.setup.clock.nowMs();
-    const open = this.listHere().filter((event) => !event.isSettled());
+    const open = this.table.listHere().filter((event) => !event.isSettled());
     if (open.length === 0) this.extensions.stop();
     for (const event of open) {
       // Once its ack wait is over, another member may have the event.

@@ -209,6 +209,8 @@ export interface DeliveryPipelineSetup {
   readonly clock: Clock;
   /** Called with a message whose ack could not be sent, since its session or subscription has ended. Never throws. */
   readonly onAckDropped?: (message: DriverMessage) => void;
+  /** With `sparesOutages`, called after each failure that leaves an event for redelivery. */
+  readonly onFailureLeft?: () => void;
   /** Called before the first run here of an event that may have crashed earlier processes. Never throws. */
   readonly onCrashSuspect?: (message: DriverMessage) => void;
 }

@@ -1,93 +1,68 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { StartAt } from '../options/subscription.js';
 import { AckWaits } from './ack-waits.js';
-import { Runner } from './runner.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
-import type { Delivery } from './delivery.js';
-import type { Source } from './sources.js';
-import { Scheduler } from './scheduler.js';
+import { EventTable } from './event-table.js';
 import { FailureHandler } from './failure-handler.js';
-import { FailureMemory } from './failure-memory.js';
-import { OutageDetector } from './outage-detector.js';
+import { leavesTimeToRun } from './failure-policy.js';
 import { RedeliveryGuard } from './redelivery-guard.js';
+import { Runner } from './runner.js';
+import { Scheduler } from './scheduler.js';
+import { ackedOnArrival, delivered } from './sources.js';
+import type { Source } from './sources.js';
 import { StallDetector } from './stall-detector.js';
-import { UnackedEvents } from './unacked-events.js';
+import type { EventOwner, TrackedEvent } from './tracked-event.js';
 
-/**
- * The single entry point to a handler. Delivered, parked and replayed events are all decoded, scheduled, run and
- * settled here.
- */
+/** The single entry point to a handler. It admits delivered, parked and replayed events to the scheduler. */
 export class DeliveryPipeline {
   readonly stalls: StallDetector;
+  private readonly setup: DeliveryPipelineSetup;
+  private readonly table: EventTable;
   private readonly guard: RedeliveryGuard;
+  private readonly ackWaits: AckWaits;
   private readonly scheduler: Scheduler;
   private readonly runner: Runner;
-  private readonly ackWaits: AckWaits;
-  /** Only with the option `sparesOutages`. */
-  private readonly outages: OutageDetector | undefined;
-  private readonly failures = new FailureMemory(failureCapacity);
-  private readonly unacked: UnackedEvents;
-  private readonly ackedOnArrival: boolean;
-  private readonly setup: DeliveryPipelineSetup;
 
   constructor(given: DeliveryPipelineSetup) {
     const setup = { ...given, emit: neverThrowing(given.emit) };
-    const { options, clock, decode } = setup;
+    const { options, clock } = setup;
+    const owner: EventOwner = {
+      ackWaitMs: options.ackWaitMs,
+      onAcked: (event, isSent) => this.acked(event, isSent),
+      onRenewed: (event) => this.scheduler.renewed(event),
+    };
     this.setup = setup;
-    this.ackWaits = new AckWaits(setup, () => this.guard.deliveries());
-    const arrivedAtMs = (): number => this.ackWaits.arrivalMs();
-    const onAcked = (delivery: Delivery, isSent: boolean): void => {
-      if (!isSent) setup.onAckDropped?.(delivery.message);
-      this.unacked.delete(delivery.message.sequence);
-      this.stalls.recordProgress();
-      if (options.lane !== undefined) this.scheduler.settled(delivery);
-    };
-    this.guard = new RedeliveryGuard(options, this.failures, clock, arrivedAtMs, onAcked);
-    const schedulerSetup = {
-      options,
-      clock,
-      // With lanes, decoding runs on arrival and needs its own async context. Otherwise it shares the handler's.
-      decode:
-        options.lane === undefined ? decode : (message: DriverMessage) => this.runner.inOwnContext(decode, message),
-      quota: setup.quota,
-      run: (delivery: Delivery) => this.runner.start(delivery),
-      onExpired: (delivery: Delivery) => this.skip(delivery.message, 'expired'),
-    };
-    this.scheduler = new Scheduler(schedulerSetup, this.guard, this.failures);
-    this.unacked = new UnackedEvents(clock, options.ackWaitMs);
-    this.outages = options.sparesOutages === true ? new OutageDetector(options, () => clock.nowMs()) : undefined;
-    const failureHandler = new FailureHandler(setup, this.failures, this.outages);
-    this.runner = new Runner(
-      setup,
-      this.scheduler,
-      failureHandler,
-      this.ackWaits,
-      this.failures,
-      this.unacked,
-      (event) => this.stalls.recordFailure(event.message),
-    );
-    this.stalls = new StallDetector(setup, this.scheduler, this.runner, this.failures, this.unacked);
-    this.ackedOnArrival = options.ackMode === 'onDelivery';
+    this.table = new EventTable(owner, clock, tableCapacity + options.maxInFlight);
+    this.guard = new RedeliveryGuard(options, clock);
+    this.ackWaits = new AckWaits(setup, this.table);
+    this.scheduler = new Scheduler(setup, this.table, {
+      decode: (message) => this.runner.inOwnContext(setup.decode, message),
+      run: (event) => this.runner.start(event),
+      onExpired: (message) => this.skip(message, 'expired'),
+    });
+    const failures = new FailureHandler(setup, (event) => this.stalls.recordFailure(event));
+    this.runner = new Runner(setup, this.scheduler, failures, this.ackWaits);
+    this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }
 
   runningCount(): number {
     return this.scheduler.runningCount();
   }
 
-  /** Deliveries waiting for a slot, for their lane, or for a pause to end. */
+  /** The events that wait to be started, for whatever reason. */
   waitingCount(): number {
-    return this.scheduler.waitingCount();
+    return this.table.listHere().filter(({ state }) => state === 'queued').length;
   }
 
   /** The number of non-empty lanes. */
   laneCount(): number {
-    return this.scheduler.laneCount();
+    return this.scheduler.lanes?.laneCount() ?? 0;
   }
 
   /** Whether failed events occupy at least this many slots of `maxInFlight`. */
   hasFailedInFlight(count: number): boolean {
-    return this.failures.holdsSlots(count, this.setup.clock.nowMs());
+    return this.table.hasFailedInFlight(count);
   }
 
   /** Gives up on each hanging run whose event an operator wants dead-lettered, and returns their messages. */
@@ -95,43 +70,49 @@ export class DeliveryPipeline {
     return this.stalls.findHangingRuns().flatMap(({ run }) => (run && this.runner.abandonIfRequested(run)) ?? []);
   }
 
-  /** Sets the listener for failures that leave an event for redelivery. Only with `sparesOutages`. */
-  onFailures(listener: () => void): void {
-    if (this.outages !== undefined) this.outages.onFailed = listener;
-  }
-
   /** Where the next session starts; see the driver port. */
   resumeAt(serverChanged: boolean): StartAt {
     return this.guard.resumeAt(serverChanged);
   }
 
-  /** Accepts a message from the driver, which calls this synchronously and in order. Never throws. */
+  /**
+   * Accepts a message from the driver, which calls this synchronously and in order. Never throws. It also works while
+   * stopping: a running handler must ack the newest arrival, and a handled event is acked again.
+   */
   accept(message: DriverMessage): void {
-    if (this.ackedOnArrival) {
-      const delivery = this.guard.admitSettled(message);
-      if (delivery === undefined) this.skip(message, 'handled');
-      else this.scheduler.enter(delivery, 0);
+    const { guard, table } = this;
+    const isAcked = this.setup.options.ackMode === 'onDelivery';
+    const known = isAcked ? undefined : table.find(message);
+    if (known?.isHere === true) {
+      const reason = known.state === 'running' ? 'running' : 'waiting';
+      guard.arrived(message, known.isSettled());
+      known.renew(message, this.ackWaits.arrivalMs());
+      this.skip(message, reason);
       return;
     }
-    // This also runs while stopping: a running handler must ack the newest arrival, and a handled event is acked again.
-    const verdict = this.guard.judge(message, this.runner.findRequest(message) !== undefined);
-    if (verdict.action === 'skip') this.skip(message, verdict.reason, verdict.error);
-    else if (this.scheduler.isOpen()) {
-      const delivery = this.guard.admit(message);
-      this.scheduler.enter(delivery, verdict.action === 'start' ? 0 : verdict.forMs);
-      if (message.extend !== undefined && !delivery.isSettled()) this.ackWaits.startExtending();
+    const isHandled = guard.isHandled(message);
+    guard.arrived(message, isHandled);
+    if (isHandled) {
+      if (!isAcked) message.ack();
+      this.skip(message, 'handled');
+    } else if (isAcked) {
+      guard.settled(message);
+      this.take(message, ackedOnArrival);
+    } else {
+      const delayMs = known === undefined ? 0 : this.getDelayMs(known, message);
+      if (delayMs === undefined || !this.scheduler.isOpen()) return;
+      const event = table.admit(message, delivered, this.ackWaits.arrivalMs());
+      this.scheduler.enter(event, delayMs);
+      if (message.extend !== undefined && !event.isSettled()) this.ackWaits.startExtending();
     }
   }
 
   /** Accepts a parked or replayed event. Never throws. */
   take(message: DriverMessage, source: Source): void {
-    this.scheduler.enter(this.guard.admitFrom(message, source), 0);
+    this.scheduler.enter(this.table.admit(message, source, this.ackWaits.arrivalMs()), 0);
   }
 
-  /**
-   * Starts no new handlers until `resume()`. The server redelivers waiting events; parked and replayed ones wait here.
-   * Events acked on arrival would be lost, so they are still handled.
-   */
+  /** See `Scheduler.pause()`. */
   pause(): void {
     this.scheduler.pause();
   }
@@ -161,26 +142,51 @@ export class DeliveryPipeline {
     return this.scheduler.whenIdle();
   }
 
-  /** Whether this process may still ack the event: it is running or waiting, or the app acks it manually. */
+  /** See `EventTable`. */
   mayAck(sequence: number): boolean {
-    return this.guard.has(sequence) || this.unacked.has(sequence);
+    return this.table.mayAck(sequence);
   }
 
-  /** Resolves when the app has acked the events whose handler returned without an ack, which may be never. */
+  /** See `EventTable`. */
   whenAcked(): Promise<void> {
-    return this.unacked.whenAcked();
+    return this.table.whenAcked();
   }
 
-  private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], error?: unknown): void {
+  /** How long the redelivery of a failed event must wait here; undefined if it is skipped. */
+  private getDelayMs(event: TrackedEvent, message: DriverMessage): number | undefined {
+    const { failure } = event;
+    if (failure === undefined || this.runner.findRequest(message) !== undefined) return 0;
+    const nowMs = this.setup.clock.nowMs();
+    event.expectRedelivery(nowMs);
+    const delayMs = Math.max(0, (failure.notBeforeMs ?? 0) - nowMs);
+    if (failure.givenUp !== undefined) this.skip(message, 'givenUp', failure.givenUp);
+    else if (leavesTimeToRun(delayMs, this.setup.options.ackWaitMs)) return delayMs;
+    else {
+      // A delayed nak would have avoided this delivery, so it must not use up `maxDeliveries`.
+      if (message.retryAfter !== undefined) failure.renewals += 1;
+      this.skip(message, 'tooEarly');
+    }
+    return undefined;
+  }
+
+  private acked(event: TrackedEvent, isSent: boolean): void {
+    if (event.source.kind === 'delivered') this.guard.settled(event.message);
+    this.table.update(event);
+    this.stalls.recordProgress();
+    if (!isSent) this.setup.onAckDropped?.(event.message);
+    this.scheduler.settled(event);
+  }
+
+  private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], more?: { error: unknown }): void {
     const attributes = { ...getMessageAttributes(this.setup, message), deliveries: message.redeliveryCount + 1 };
-    this.setup.emit({ type: 'deliverySkipped', ...attributes, reason, ...(reason === 'givenUp' && { error }) });
+    this.setup.emit({ type: 'deliverySkipped', ...attributes, reason, ...more });
     // A redelivery during the run means that the ack wait has expired.
     if (reason === 'running') this.ackWaits.warnOnce(message, this.setup.options.ackWaitMs);
   }
 }
 
-/** How many failed messages each subscription remembers. */
-const failureCapacity = 10_000;
+/** How many unsettled events each handler remembers beyond its window. */
+const tableCapacity = 10_000;
 
 /** A listener that throws must not keep a delivery from being settled. */
 function neverThrowing(emit: DeliveryPipelineSetup['emit']): DeliveryPipelineSetup['emit'] {

@@ -6,17 +6,16 @@ import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import { isSingleSlotMember } from '../options/single-slot.js';
 import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
-import type { Delivery } from './delivery.js';
+import type { Failure, TrackedEvent } from './tracked-event.js';
 import type { Run } from './run.js';
-import { redeliveryTimeoutMs } from './failure-memory.js';
-import type { FailureMemory } from './failure-memory.js';
 import { FailurePolicy } from './failure-policy.js';
 import type { FailureDecision } from './failure-policy.js';
 import { classifyFailure } from './classify-failure.js';
 import type { Thrown } from './classify-failure.js';
 import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
-import type { FailureTally, OutageDetector } from './outage-detector.js';
+import { OutageDetector } from './outage-detector.js';
+import type { FailureTally } from './outage-detector.js';
 
 /**
  * Acts on a failure: counts and reports it, then dead-letters the event, leaves it for redelivery or gives it up. Never
@@ -24,106 +23,108 @@ import type { FailureTally, OutageDetector } from './outage-detector.js';
  */
 export class FailureHandler {
   private readonly policy: FailurePolicy;
+  /** Only with the option `sparesOutages`. */
+  private readonly outages: OutageDetector | undefined;
 
   constructor(
-    private readonly setup: FailureSetup,
-    private readonly failures: FailureMemory,
-    /** With the option `sparesOutages`. */
-    private readonly outages: OutageDetector | undefined,
+    private readonly setup: DeliveryPipelineSetup,
+    /** Called when a failed delivery has been recorded. */
+    private readonly onFailed: (event: TrackedEvent) => void,
   ) {
+    const { options, clock } = setup;
+    this.outages = options.sparesOutages === true ? new OutageDetector(options, () => clock.nowMs()) : undefined;
     this.policy = new FailurePolicy(setup.options, setup.classifier);
   }
 
   /** Resolves with the delay before an in-process retry, or with undefined if there is none. */
   async failed(run: Run, thrown: Thrown, failureContext: FailureContext): Promise<number | undefined> {
-    if (thrown.isDecoding !== true || classifyFailure(thrown, this.setup.classifier).kind !== 'undecodable')
-      return this.handlerFailed(run, thrown.error, failureContext);
-    await this.decodeFailed(run.event, thrown.error);
-    return undefined;
+    let retryInMs: number | undefined;
+    if (thrown.isDecoding === true && classifyFailure(thrown, this.setup.classifier).kind === 'undecodable')
+      await this.decodeFailed(run.event, thrown.error);
+    else retryInMs = await this.handlerFailed(run, thrown.error, failureContext);
+    this.onFailed(run.event);
+    return retryInMs;
   }
 
   /** Call it before the ack. A `RetryLaterException` does not count as an earlier failure. */
-  succeeded({ message }: Delivery): void {
-    const failure =
-      message.redeliveryCount === 0 ? undefined : this.failures.get(message.sequence, message.timestampNs);
+  succeeded({ failure }: TrackedEvent): void {
     this.outages?.succeeded(failure === undefined || failure.deferMs !== undefined ? 0 : failure.deliveries);
   }
 
   private async handlerFailed(run: Run, error: unknown, failureContext: FailureContext): Promise<number | undefined> {
-    const { event: delivery, replacedErrors: replaced } = run;
-    if (delivery.isSettled()) {
-      this.report(run, error, delivery.message.redeliveryCount + 1, 'lost');
+    const { event, replacedErrors: replaced } = run;
+    if (event.isSettled()) {
+      this.report(run, error, event.message.redeliveryCount + 1, 'lost');
       return undefined;
     }
-    const deliveries = this.countDeliveries(delivery);
-    const tally = this.assessFailure(delivery, error, replaced);
+    const deliveries = this.countDeliveries(event);
+    const tally = this.assessFailure(event, error, replaced);
     const decision = this.policy.decide({
       error,
       replaced,
       deliveries,
-      tries: delivery.tries,
+      tries: event.tries,
       ...failureContext,
       // During an outage, in-process retries would only delay other events.
       mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
       isAtFault: tally === undefined || this.outages?.isAtFault(tally) === true,
-      isReplayed: isReplayed(delivery),
+      isReplayed: isReplayed(event),
       announcedAsLast: run.announcedAsLast,
     });
     const isCounted = !isStoreUnavailable(error);
-    const shown = isCounted ? deliveries : delivery.message.redeliveryCount + 1;
-    const step = { ...(isCounted && this.describeLimit(delivery)), ...this.describeDelay(decision) };
-    this.report(run, error, shown, toAfterFailure(decision, delivery), step);
+    const shown = isCounted ? deliveries : event.message.redeliveryCount + 1;
+    const step = { ...(isCounted && this.describeLimit(event)), ...this.describeDelay(decision) };
+    this.report(run, error, shown, toAfterFailure(decision, event), step);
     if (decision.action === 'retry') return decision.afterMs;
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
-    if (!isCounted) delivery.discount();
-    this.remember(delivery, isCounted ? deliveries : this.failedBefore(delivery), error, decision, tally);
+    if (!isCounted) event.discount();
+    this.remember(event, isCounted ? deliveries : (event.failure?.deliveries ?? 0), error, decision, tally);
     if (decision.action === 'leave') this.outages?.failed();
-    if (decision.action === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
-    else await delivery.source.postpone?.(error, deliveries, this.notBeforeMs(decision));
+    if (decision.action === 'deadLetter') await this.deadLetter(event, error, deliveries);
+    else await event.source.postpone?.(error, deliveries, this.notBeforeMs(decision));
     return undefined;
   }
 
   /** See `StanContext.isLastAttempt()`. The result binds the decision that follows a failure of this run. */
-  isLastAttempt(delivery: Delivery, failureContext: FailureContext): boolean | undefined {
-    const isReplay = isReplayed(delivery);
+  isLastAttempt(event: TrackedEvent, failureContext: FailureContext): boolean | undefined {
+    const isReplay = isReplayed(event);
     // The outage rule depends on the error and on other events, so it cannot be predicted.
     if (this.outages !== undefined && !isReplay) return undefined;
     return this.policy.isLastAttempt({
-      deliveries: isReplay ? (delivery.pending?.message.redeliveryCount ?? 0) + 1 : this.countDeliveries(delivery),
-      tries: delivery.tries,
+      deliveries: isReplay ? (event.pending?.message.redeliveryCount ?? 0) + 1 : this.countDeliveries(event),
+      tries: event.tries,
       ...failureContext,
       isReplayed: isReplay,
     });
   }
 
   /** Applies `onUndecodable` to a delivery whose payload could not be decoded. */
-  private async decodeFailed(delivery: Delivery, cause: unknown): Promise<void> {
-    const { message } = delivery;
+  private async decodeFailed(event: TrackedEvent, cause: unknown): Promise<void> {
+    const { message } = event;
     const policy = this.setup.options.onUndecodable;
     const error =
       isError(cause) && (cause instanceof UndecodablePayloadError || cause instanceof InvalidPayloadError)
         ? cause
         : new UndecodablePayloadError(message.subject, message.sequence, { cause });
-    const deliveries = this.countDeliveries(delivery);
-    this.remember(delivery, deliveries, error, { action: policy === 'leave' ? 'giveUp' : 'deadLetter' });
+    const deliveries = this.countDeliveries(event);
+    this.remember(event, deliveries, error, { action: policy === 'leave' ? 'giveUp' : 'deadLetter' });
     this.setup.emit({ type: 'undecodable', ...getMessageAttributes(this.setup, message), error, policy, deliveries });
-    if (policy === 'ack') await this.remove(delivery);
-    if (policy === 'leave') await delivery.source.postpone?.(error, deliveries, this.setup.options.ackWaitMs);
-    if (policy === 'deadLetter') await this.deadLetter(delivery, error, deliveries);
+    if (policy === 'ack') await this.remove(event);
+    if (policy === 'leave') await event.source.postpone?.(error, deliveries, this.setup.options.ackWaitMs);
+    if (policy === 'deadLetter') await this.deadLetter(event, error, deliveries);
   }
 
   /** Dead-letters an event at an operator's request, without running its handler. */
-  async deadLetterOnRequest(delivery: Delivery, { by }: DeadLetterRequest): Promise<void> {
-    const { sequence, timestampNs } = delivery.message;
-    const lastError = this.failures.get(sequence, timestampNs)?.lastError;
+  async deadLetterOnRequest(event: TrackedEvent, { by }: DeadLetterRequest): Promise<void> {
+    const lastError = event.failure?.lastError;
     const error = new Error(`requested by ${by}${lastError === undefined ? '' : `; last failure: ${lastError}`}`);
     // The stack would point here, not to the handler.
     Object.assign(error, { name: 'DeadLetterRequest', stack: undefined });
-    await this.deadLetter(delivery, error, this.countDeliveries(delivery) - 1);
+    await this.deadLetter(event, error, this.countDeliveries(event) - 1);
   }
 
   private assessFailure(
-    { message: { sequence, timestampNs } }: Delivery,
+    { message: { sequence }, failure }: TrackedEvent,
     error: unknown,
     replaced: readonly unknown[] = [],
   ): FailureTally | undefined {
@@ -134,51 +135,43 @@ export class FailureHandler {
       errors: [error, ...replaced],
       isExempt: kind === 'deferred' || kind === 'storeUnavailable',
     };
-    return this.outages.assess(run, this.failures.get(sequence, timestampNs)?.tally);
+    return this.outages.assess(run, failure?.tally);
   }
 
   private remember(
-    delivery: Delivery,
+    event: TrackedEvent,
     deliveries: number,
     error: unknown,
     decision: FailureDecision,
     tally?: FailureTally,
   ): void {
-    const { message } = delivery;
-    const { subject, sequence, timestampNs } = message;
+    const { message, failure: previous, source, renewals } = event;
+    const { options, clock } = this.setup;
+    const nowMs = clock.nowMs();
     const deferMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
     // If the server applies the delay, any redelivery is already due. But a nak frees the slot for the next event.
-    const isKeptHere =
-      deferMs !== undefined && (isSingleSlotMember(this.setup.options) || message.retryAfter?.(deferMs) !== true);
-    const notBeforeMs = isKeptHere ? this.setup.clock.nowMs() + deferMs : undefined;
-    const givenUp = decision.action === 'giveUp';
-    // Only events delivered by the server occupy a `maxInFlight` slot. An event store outage is reported separately.
-    const isOpen = delivery.source.kind === 'delivered' && !isStoreUnavailable(error);
-    const timeoutMs = redeliveryTimeoutMs(this.setup.options.ackWaitMs, deferMs);
-    const { queueGroup, singleActive } = this.setup.options;
-    const previous = this.failures.get(sequence, timestampNs);
+    const isKeptHere = deferMs !== undefined && (isSingleSlotMember(options) || message.retryAfter?.(deferMs) !== true);
     const isContinued = previous !== undefined && (previous.deferMs === undefined) === (deferMs === undefined);
-    this.failures.set(sequence, {
-      subject,
-      sequence,
-      timestampNs,
-      sinceMs: isContinued ? previous.sinceMs : this.setup.clock.nowMs(),
+    const failure: Failure = {
+      sinceMs: isContinued ? previous.sinceMs : nowMs,
+      atMs: nowMs,
       deliveries,
-      renewals: this.countRenewals(delivery),
-      notBeforeMs,
+      renewals,
       deferMs,
+      notBeforeMs: isKeptHere ? nowMs + deferMs : undefined,
       // Outside of a queue group, and with `singleActive`, the server's own limit counts deferred events too.
-      holdsSlot: deferMs === undefined || isKeptHere || queueGroup === undefined || singleActive === true,
-      openUntilMs: isOpen ? this.setup.clock.nowMs() + timeoutMs : -Infinity,
-      givenUp,
-      error: givenUp ? error : undefined,
+      holdsSlot:
+        deferMs === undefined || isKeptHere || options.queueGroup === undefined || options.singleActive === true,
+      givenUp: decision.action === 'giveUp' ? { error } : undefined,
       lastError: summarize(error),
       tally,
-    });
+    };
+    // An outage of the event store is reported separately.
+    event.failed(failure, source.kind === 'delivered' && !isStoreUnavailable(error), nowMs);
   }
 
-  private async deadLetter(delivery: Delivery, error: unknown, deliveries: number): Promise<void> {
-    const { message } = delivery;
+  private async deadLetter(event: TrackedEvent, error: unknown, deliveries: number): Promise<void> {
+    const { message } = event;
     const { options, handlerName: handler, service, clientId, pattern } = this.setup;
     if (options.deadLetter === undefined) return;
     const isStored = await moveToDeadLetters(this.setup, {
@@ -186,14 +179,14 @@ export class FailureHandler {
       deadLetterSubject: options.deadLetter.subject,
       attributes: getMessageAttributes(this.setup, message),
       info: { handler, service, clientId, subscription: { ...options, pattern }, error, deliveries },
-      remove: () => this.remove(delivery),
+      remove: () => this.remove(event),
     });
-    if (!isStored) await delivery.source.postpone?.(error, deliveries, undefined);
+    if (!isStored) await event.source.postpone?.(error, deliveries, undefined);
   }
 
-  private async remove(delivery: Delivery): Promise<void> {
-    if (delivery.source.remove !== undefined) await delivery.source.remove();
-    delivery.ack();
+  private async remove(event: TrackedEvent): Promise<void> {
+    if (event.source.remove !== undefined) await event.source.remove();
+    event.ack();
   }
 
   /** A parked event that is given up waits one ack wait, as it would on the server. */
@@ -206,24 +199,14 @@ export class FailureHandler {
    * A server restart resets the server's count and a process restart resets ours, so use the larger one. "Failure counts"
    * in CONTRIBUTING.md explains the terms.
    */
-  private countDeliveries(delivery: Delivery): number {
-    const { redeliveryCount } = delivery.message;
-    const maxBefore = Math.min(delivery.maxRunsBefore, redeliveryCount - this.countRenewals(delivery));
-    return Math.max(this.failedBefore(delivery), maxBefore) + 1;
-  }
-
-  private failedBefore({ message }: Delivery): number {
-    return this.failures.get(message.sequence, message.timestampNs)?.deliveries ?? 0;
-  }
-
-  private countRenewals({ message, renewals }: Delivery): number {
-    return renewals + (this.failures.get(message.sequence, message.timestampNs)?.renewals ?? 0);
+  private countDeliveries({ message, renewals, maxRunsBefore, failure }: TrackedEvent): number {
+    return 1 + Math.max(failure?.deliveries ?? 0, Math.min(maxRunsBefore, message.redeliveryCount - renewals));
   }
 
   /** Under the outage rule, and for a replay, `maxDeliveries` does not say when the deliveries end. */
-  private describeLimit(delivery: Delivery): DeliveryStep | undefined {
+  private describeLimit(event: TrackedEvent): DeliveryStep | undefined {
     const { maxDeliveries } = this.setup.options;
-    const isFixed = maxDeliveries !== undefined && this.outages === undefined && !isReplayed(delivery);
+    const isFixed = maxDeliveries !== undefined && this.outages === undefined && !isReplayed(event);
     return isFixed ? { maxDeliveries } : undefined;
   }
 
@@ -251,8 +234,6 @@ export class FailureHandler {
   }
 }
 
-type FailureSetup = Omit<DeliveryPipelineSetup, 'decode' | 'handle' | 'hasListeners'>;
-
 /** What the pipeline knows about the failed delivery. */
 export interface FailureContext {
   /** Time until the server redelivers the event. */
@@ -263,7 +244,7 @@ export interface FailureContext {
 
 type DeliveryStep = Pick<HandlerErrorEvent, 'retryInMs' | 'maxDeliveries'>;
 
-function isReplayed({ source }: Delivery): boolean {
+function isReplayed({ source }: TrackedEvent): boolean {
   return source.kind === 'replayed';
 }
 
@@ -276,7 +257,7 @@ function summarize(error: unknown): string {
 }
 
 /** A parked event is retried from the event store, not redelivered. */
-function toAfterFailure({ action }: FailureDecision, { source }: Delivery): AfterFailure {
+function toAfterFailure({ action }: FailureDecision, { source }: TrackedEvent): AfterFailure {
   const isLeft = action === 'leave' || action === 'giveUp';
   return isLeft && source.kind === 'parked' ? 'parked' : afterDecision[action];
 }

@@ -5,7 +5,7 @@ import { describeValue, ignoreRejection, errorText } from '../errors/describe.js
 import { UnusableKeyError } from '../errors/delivery.js';
 import { maxKeyLength } from '../options/exactly-once.js';
 import { DecodedEvent } from '../payload/codec.js';
-import type { Delivery } from './delivery.js';
+import type { TrackedEvent } from './tracked-event.js';
 
 /**
  * Decodes deliveries on arrival, because the lane key is in the payload. Forwards them in arrival order even if an
@@ -13,85 +13,72 @@ import type { Delivery } from './delivery.js';
  * others.
  */
 export class LaneReader {
-  private readonly started = new Map<Delivery, number>();
-  private first: Reading | undefined;
-  private last: Reading | undefined;
-  private cancelTimeout: (() => void) | undefined;
+  /** The events that are being decoded or wait for earlier ones, in the order of their arrival. */
+  private readonly readings = new Map<TrackedEvent, Reading>();
+  private blocking: { readonly reading: Reading; readonly cancel: () => void } | undefined;
 
   constructor(
     private readonly setup: LaneReaderSetup,
     private readonly enter: (arrival: Arrival, read: ReadDelivery) => void,
   ) {}
 
-  /** The events whose asynchronous deserializer is running, each with its start in real time. */
-  get decoding(): ReadonlyMap<Delivery, number> {
-    return this.started;
+  /** The events whose asynchronous deserializer is running. */
+  listDecoding(): Reading[] {
+    return [...this.readings.values()].filter(({ read }) => read === undefined);
   }
 
   arrive(arrival: Arrival): void {
-    const read = this.read(arrival.delivery.message);
-    if (read instanceof Promise) this.enterOnceRead(arrival, read);
-    else if (this.first === undefined) this.enter(arrival, read);
-    else this.push({ arrival, read, isSkipped: false, next: undefined });
-  }
-
-  /** The number of deliveries not yet forwarded. */
-  count(): number {
-    let count = 0;
-    for (let each = this.first; each !== undefined; each = each.next) count += 1;
-    return count;
-  }
-
-  /** Drops all deliveries that are being read. */
-  clear(): void {
-    this.first = undefined;
-    this.last = undefined;
-    this.started.clear();
-    this.cancelTimeout?.();
-  }
-
-  private enterOnceRead(arrival: Arrival, read: Promise<ReadDelivery>): void {
-    const reading: Reading = { arrival, read: undefined, isSkipped: false, next: undefined };
-    this.push(reading);
-    const { delivery } = arrival;
-    this.started.set(delivery, realTimeOf(this.setup.clock).nowMs());
-    void read.then((result) => {
-      this.started.delete(delivery);
-      reading.read = result;
-      if (reading.isSkipped) this.enter(arrival, result);
-      else this.flush();
-    });
-  }
-
-  private push(reading: Reading): void {
-    if (this.last === undefined) this.first = reading;
-    else this.last.next = reading;
-    this.last = reading;
-    if (this.first === reading) this.startHeadTimeout();
-  }
-
-  private flush(): void {
-    for (let { first } = this; first?.read !== undefined; { first } = this) {
-      this.shift();
-      this.enter(first.arrival, first.read);
+    const read = this.read(arrival.event.message);
+    const isPending = read instanceof Promise;
+    if (!isPending && this.readings.size === 0) {
+      this.enter(arrival, read);
+      return;
     }
+    const sinceMs = realTimeOf(this.setup.clock).nowMs();
+    const reading: Reading = { ...arrival, sinceMs, read: isPending ? undefined : read, isSkipped: false };
+    this.readings.set(arrival.event, reading);
+    if (isPending)
+      void read.then((result) => {
+        reading.read = result;
+        this.flush();
+      });
+    this.flush();
   }
 
-  private shift(): void {
-    this.first = this.first?.next;
-    if (this.first === undefined) this.last = undefined;
-    this.startHeadTimeout();
+  /** Drops an event that has left. */
+  forget(event: TrackedEvent): void {
+    if (this.readings.size > 0 && this.readings.delete(event)) this.flush();
   }
 
-  private startHeadTimeout(): void {
-    this.cancelTimeout?.();
-    const { first } = this;
-    if (first === undefined || first.read !== undefined) return;
-    this.cancelTimeout = this.setup.clock.after(this.setup.ackWaitMs, () => {
-      first.isSkipped = true;
-      this.shift();
-      this.flush();
-    });
+  clear(): void {
+    this.readings.clear();
+    this.flush();
+  }
+
+  /** Forwards the decoded events, up to the first one that still blocks the others. */
+  private flush(): void {
+    for (const reading of this.readings.values()) {
+      if (reading.read !== undefined) {
+        this.readings.delete(reading.event);
+        this.enter(reading, reading.read);
+      } else if (!reading.isSkipped) {
+        this.waitFor(reading);
+        return;
+      }
+    }
+    this.waitFor(undefined);
+  }
+
+  private waitFor(reading: Reading | undefined): void {
+    if (this.blocking?.reading === reading) return;
+    this.blocking?.cancel();
+    this.blocking = reading && {
+      reading,
+      cancel: this.setup.clock.after(this.setup.ackWaitMs, () => {
+        reading.isSkipped = true;
+        this.flush();
+      }),
+    };
   }
 
   /** Never rejects. */
@@ -117,7 +104,7 @@ export class LaneReader {
 
 /** A delivery that has not entered its lane yet. */
 export interface Arrival {
-  readonly delivery: Delivery;
+  readonly event: TrackedEvent;
   /** The earliest time for its start, by the delivery clock. */
   readonly notBeforeMs: number;
 }
@@ -135,11 +122,11 @@ export interface LaneReaderSetup {
 }
 
 /** A delivery that is being read, or waits for earlier ones. */
-interface Reading {
-  readonly arrival: Arrival;
+interface Reading extends Arrival {
+  /** When decoding began, in real time. */
+  readonly sinceMs: number;
   read: ReadDelivery | undefined;
   isSkipped: boolean;
-  next: Reading | undefined;
 }
 
 function toUnread(error: unknown): ReadDelivery {

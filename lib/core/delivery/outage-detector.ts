@@ -9,9 +9,6 @@ import { isOutageError } from './outage-errors.js';
  * see `isOutageError()`, or three different events have failed since the last success.
  */
 export class OutageDetector {
-  /** Called after each failure that leaves an event for redelivery. */
-  onFailed: () => void = () => undefined;
-
   private successes = 0;
   private recoveries = 0;
   /** The events that have failed since the last success, including those given up. Holds at most three. */
@@ -63,7 +60,6 @@ export class OutageDetector {
   failed(): void {
     this.consecutiveFailures += 1;
     this.lastFailureAtMs = this.now();
-    this.onFailed();
   }
 
   /** Whether `maxDeliveries` applies to the event. */

@@ -1,7 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { isUnfinished } from '../errors/delivery.js';
 import type { StanError } from '../errors/base.js';
-import type { Delivery } from './delivery.js';
+import type { TrackedEvent } from './tracked-event.js';
 import type { Source } from './sources.js';
 
 /** One run of a handler. A context may outlive its run, as in the ack mode `'manual'`. */
@@ -14,7 +14,7 @@ export class Run implements HandlerDelivery {
   private controller: AbortController | undefined = undefined;
 
   constructor(
-    readonly event: Delivery,
+    readonly event: TrackedEvent,
     /** Recorded only if there are listeners. */
     private readonly startedAtMs: number | undefined,
     /** Returns undefined if the outcome of a failure cannot be predicted. */
@@ -52,7 +52,7 @@ export class Run implements HandlerDelivery {
   }
 
   ack(): void {
-    if (!this.isSettled() && !this.isAbandoned) this.event.ack();
+    if (!this.isSettled() && !this.isAbandoned) this.event.ack(this.message);
   }
 
   /** A parked event was acked when it was parked. */

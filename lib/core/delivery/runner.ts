@@ -10,12 +10,10 @@ import { stallLimitMs } from '../problems.js';
 import type { AckWaits } from './ack-waits.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
-import type { Delivery } from './delivery.js';
+import type { TrackedEvent } from './tracked-event.js';
 import type { FailureContext, FailureHandler } from './failure-handler.js';
-import type { FailureMemory } from './failure-memory.js';
 import { Run } from './run.js';
 import type { Scheduler } from './scheduler.js';
-import type { UnackedEvents } from './unacked-events.js';
 
 /** Runs the events that the scheduler starts: it decodes each, calls the handler, and settles the outcome. */
 export class Runner {
@@ -30,9 +28,6 @@ export class Runner {
     private readonly scheduler: Scheduler,
     private readonly failureHandler: FailureHandler,
     private readonly ackWaits: AckWaits,
-    private readonly failures: FailureMemory,
-    private readonly unacked: UnackedEvents,
-    private readonly onFailed: (event: Delivery) => void,
   ) {}
 
   /** The asynchronous runs, each with its start in real time. */
@@ -41,7 +36,7 @@ export class Runner {
   }
 
   /** Never throws. */
-  start(event: Delivery): void {
+  start(event: TrackedEvent): void {
     const { clock, hasListeners } = this.setup;
     this.inOwnContext(this.decode, new Run(event, hasListeners() ? clock.nowMs() : undefined, this.isLastAttempt));
   }
@@ -118,7 +113,8 @@ export class Runner {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped') this.failureHandler.succeeded(event);
       if (this.setup.options.ackMode === 'afterHandler') event.ack();
-      else if (!event.isSettled() && event.source.kind === 'delivered') this.unacked.add(event.message);
+      else if (!event.isSettled() && event.source.kind === 'delivered')
+        event.returnedWithoutAck(this.setup.clock.nowMs());
     }
     if (outcome !== 'skipped' && this.setup.hasListeners()) this.emitHandled(run);
     this.ackWaits.check(event);
@@ -134,7 +130,6 @@ export class Runner {
     const { event } = run;
     this.watched.delete(run);
     void this.failureHandler.failed(run, { error, isDecoding }, this.getFailureContext(event)).then((retryInMs) => {
-      this.onFailed(event);
       this.ackWaits.check(event);
       this.end(run, retryInMs);
     });
@@ -159,12 +154,11 @@ export class Runner {
   }
 
   /** A crash leaves no failure behind. Limited to one window of events, as each restart begins the count anew. */
-  private reportCrashSuspect({ message, tries, renewals }: Delivery): void {
+  private reportCrashSuspect({ message, tries, renewals, failure, unackedSinceMs }: TrackedEvent): void {
     if (tries > 1 || message.redeliveryCount - renewals < crashSuspectDeliveries) return;
     // With `backoffMs`, the earlier deliveries have usually failed in another instance or before a deploy.
     if (message.redeliveryCount <= (this.setup.options.backoffMs?.length ?? 0)) return;
-    const { sequence, timestampNs } = message;
-    const hasRunHere = this.failures.get(sequence, timestampNs) !== undefined || this.unacked.has(sequence);
+    const hasRunHere = failure !== undefined || unackedSinceMs !== undefined;
     if (hasRunHere || this.crashSuspectCount >= this.setup.options.maxInFlight) return;
     this.crashSuspectCount += 1;
     this.setup.onCrashSuspect?.(message);
@@ -181,7 +175,7 @@ export class Runner {
   private readonly isLastAttempt = ({ event }: Run): boolean | undefined =>
     this.failureHandler.isLastAttempt(event, this.getFailureContext(event));
 
-  private getFailureContext(event: Delivery): FailureContext {
+  private getFailureContext(event: TrackedEvent): FailureContext {
     return {
       ackWaitLeftMs: event.ackWaitLeftMs(this.setup.clock.nowMs()),
       // Parked events are retried from the event store, which counts each run.

@@ -1,19 +1,23 @@
 import { setImmediate } from '../clock.js';
+import type { DriverMessage } from '../driver/driver.js';
+import { Fifo } from '../fifo.js';
 import { IdleSignal } from '../synchronization.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
-import type { Delivery } from './delivery.js';
-import type { FailureMemory } from './failure-memory.js';
+import type { TrackedEvent } from './tracked-event.js';
+import type { EventTable } from './event-table.js';
 import { byTime, Lanes } from './lanes.js';
-import type { RedeliveryGuard } from './redelivery-guard.js';
 
 /**
  * Decides which deliveries of a handler may run now: none during a pause, one at a time in each lane, and never more than
  * `concurrency`. With `rateLimit`, each run also needs a point of the quota.
  */
 export class Scheduler {
-  private readonly waiting = new DeliveryQueue();
   /** Undefined without the option `lane`. */
-  private readonly lanes: Lanes | undefined;
+  readonly lanes: Lanes | undefined;
+  /** The events that wait for a slot, in order. */
+  private waiting = new Fifo<TrackedEvent>();
+  /** The held events, each with the function that cancels its timer. */
+  private readonly held = new Map<TrackedEvent, () => void>();
   private readonly ackedOnArrival: boolean;
   private running = 0;
   /** How many handlers may run before the event loop has had a turn; see `maxBurst`. */
@@ -24,10 +28,9 @@ export class Scheduler {
   private readonly idle = new IdleSignal(() => !this.isBusy());
 
   constructor(
-    private readonly setup: SchedulerSetup,
-    /** Tracks all current deliveries. */
-    private readonly guard: RedeliveryGuard,
-    failures: FailureMemory,
+    private readonly setup: DeliveryPipelineSetup,
+    private readonly table: EventTable,
+    private readonly host: SchedulerHost,
   ) {
     const { lane, ackWaitMs, ackMode } = setup.options;
     this.ackedOnArrival = ackMode === 'onDelivery';
@@ -38,11 +41,10 @@ export class Scheduler {
             lane,
             ackWaitMs,
             clock: setup.clock,
-            decode: setup.decode,
-            isInTime: (delivery) => this.isInTime(delivery),
-            getFailure: ({ sequence, timestampNs }) => failures.get(sequence, timestampNs),
-            begin: (delivery, afterMs) => this.begin(delivery, afterMs),
-            expire: (delivery) => this.expire(delivery),
+            decode: host.decode,
+            isInTime: (event) => this.isInTime(event),
+            begin: (event, afterMs) => this.begin(event, afterMs),
+            expire: (event) => this.expire(event),
           });
   }
 
@@ -60,74 +62,59 @@ export class Scheduler {
     return this.running;
   }
 
-  /** The events that are being decoded to find their lane, each with the start of that in real time. */
-  get decoding(): ReadonlyMap<Delivery, number> | undefined {
-    return this.lanes?.reader.decoding;
-  }
-
-  /** The sequences of the events behind which later events wait in a lane. */
-  blockingSequences(): ReadonlySet<number> {
-    return this.lanes?.blockingSequences() ?? new Set();
-  }
-
-  /** Deliveries waiting for a slot, for their lane, or for a pause to end. */
-  waitingCount(): number {
-    const untilResume = this.isOpen() ? 0 : this.guard.deliveries().filter(({ state }) => state === 'waiting').length;
-    return this.waiting.count() + (this.lanes?.waitingCount() ?? 0) + untilResume;
-  }
-
-  /** The number of non-empty lanes. */
-  laneCount(): number {
-    return this.lanes?.laneCount() ?? 0;
-  }
-
   /** Schedules a delivery to run as soon as possible, but no earlier than `afterMs` from now. */
-  enter(delivery: Delivery, afterMs: number): void {
-    if (this.state !== 'open' && !this.ackedOnArrival) this.enterClosed(delivery);
-    else if (this.lanes === undefined) this.begin(delivery, afterMs);
-    else this.lanes.arrive(delivery, afterMs);
+  enter(event: TrackedEvent, afterMs: number): void {
+    if (this.state !== 'open' && !this.ackedOnArrival) this.enterClosed(event);
+    else if (this.lanes === undefined) this.begin(event, afterMs);
+    else this.lanes.arrive(event, afterMs);
   }
 
   /** The decoded payload. With lanes it was already decoded on arrival. */
-  getData(delivery: Delivery): unknown {
-    return this.lanes === undefined ? this.setup.decode(delivery.message) : this.lanes.getData(delivery);
+  getData(event: TrackedEvent): unknown {
+    return this.lanes === undefined ? this.setup.decode(event.message) : this.lanes.getData(event);
   }
 
   /** Starts a delivery after a delay, during which it does not occupy a concurrency slot. */
-  private hold(delivery: Delivery, forMs: number): void {
-    delivery.state = 'held';
-    delivery.cancelHold = this.setup.clock.after(forMs, () => {
-      delivery.cancelHold = undefined;
-      delivery.state = 'waiting';
-      this.waiting.push(delivery);
+  private hold(event: TrackedEvent, forMs: number): void {
+    event.wait('held');
+    const cancel = this.setup.clock.after(forMs, () => {
+      this.held.delete(event);
+      event.wait('queued');
+      this.waiting.push(event);
       this.startWaiting();
     });
+    this.held.set(event, cancel);
   }
 
   /** Frees the slot of a finished run, and its lane unless the delivery is held for a retry. */
-  ended(delivery: Delivery, retryInMs?: number): void {
+  ended(event: TrackedEvent, retryInMs?: number): void {
     this.running -= 1;
     this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
     // A `handlerError` listener may have stopped the pipeline.
-    if (retryInMs !== undefined && this.isOpen()) this.hold(delivery, retryInMs);
-    else this.leave(delivery);
+    if (retryInMs !== undefined && this.isOpen()) this.hold(event, retryInMs);
+    else this.leave(event);
+    if (event.failure !== undefined) this.setup.onFailureLeft?.();
     this.startWaiting();
     this.idle.check();
   }
 
   /** A delivery was acked. */
-  settled(delivery: Delivery): void {
-    this.lanes?.settled(delivery);
+  settled(event: TrackedEvent): void {
+    if (!event.isHere) this.lanes?.remove(event);
+  }
+
+  /** An event's ack wait has restarted. */
+  renewed(event: TrackedEvent): void {
+    this.lanes?.renewed(event);
   }
 
   /** Whether enough ack wait is left to start. Otherwise another process may run the event concurrently. */
-  private isInTime(delivery: Delivery): boolean {
+  private isInTime(event: TrackedEvent): boolean {
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be
     // lost soon.
-    const isPinned = delivery.message.release !== undefined;
+    const isPinned = event.message.release !== undefined;
     return (
-      delivery.ackWaitLeftMs(this.setup.clock.nowMs()) >
-      (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0)
+      event.ackWaitLeftMs(this.setup.clock.nowMs()) > (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0)
     );
   }
 
@@ -142,10 +129,11 @@ export class Scheduler {
   resume(): void {
     if (this.state !== 'paused') return;
     this.state = 'open';
-    for (const delivery of this.guard.deliveries()) {
-      if (delivery.state !== 'waiting') continue;
-      if (this.isInTime(delivery)) this.enter(delivery, 0);
-      else this.expire(delivery);
+    if (this.ackedOnArrival) return;
+    for (const event of this.table.listHere()) {
+      if (event.state !== 'queued') continue;
+      if (this.isInTime(event)) this.enter(event, 0);
+      else this.expire(event);
     }
   }
 
@@ -156,20 +144,17 @@ export class Scheduler {
 
   /** Naks delivered events that are not running. A failed event keeps its lane, since it may be redelivered here. */
   releaseWaiting(): void {
-    const isReleased = ({ state, source }: Delivery): boolean => state !== 'running' && source.kind === 'delivered';
+    const isReleased = ({ state, source }: TrackedEvent): boolean => state !== 'running' && source.kind === 'delivered';
     // Newest first, so that removing one does not start its successor.
-    const released = this.guard.deliveries().filter(isReleased).sort(byTime).reverse();
-    const others: Delivery[] = [];
-    for (let next = this.waiting.take(); next !== undefined; next = this.waiting.take())
-      if (!isReleased(next)) others.push(next);
-    for (const delivery of others) this.waiting.push(delivery);
-    for (const delivery of released) {
-      this.leave(delivery);
-      this.lanes?.forget(delivery);
+    const released = this.table.listHere().filter(isReleased).sort(byTime).reverse();
+    this.waiting = new Fifo(this.waiting.toArray().filter((event) => !isReleased(event)));
+    const naks = [...(this.lanes?.listAwaited() ?? []), ...released].sort(byTime).map(({ message }) => message);
+    for (const event of released) {
+      this.leave(event);
+      this.lanes?.remove(event);
     }
-    const failed = this.lanes?.awaitedDeliveries() ?? [];
     // The server redelivers in the order of the naks.
-    for (const { message } of [...failed, ...released].sort(byTime)) message.release?.();
+    for (const message of naks) message.release?.();
   }
 
   /** Resolves when no handler runs. */
@@ -178,28 +163,28 @@ export class Scheduler {
   }
 
   private isBusy(): boolean {
-    return this.running > 0 || (!this.isOpen() && this.ackedOnArrival && this.waitingCount() > 0);
+    return this.running > 0 || (!this.isOpen() && this.ackedOnArrival && this.table.listHere().length > 0);
   }
 
   private close(state: 'paused' | 'stopped'): void {
     this.state = state;
     if (this.ackedOnArrival) return;
-    this.waiting.clear();
+    this.waiting = new Fifo();
     this.setup.quota?.cancel(this);
     this.lanes?.clear();
-    for (const delivery of this.guard.deliveries()) if (delivery.state !== 'running') this.enterClosed(delivery);
+    for (const event of this.table.listHere()) if (event.state !== 'running') this.enterClosed(event);
   }
 
   /** During a pause, a parked or replayed event waits for `resume()`, unless it is held by a timer. */
-  private enterClosed(delivery: Delivery): void {
-    const stays = this.state === 'paused' && delivery.source.kind !== 'delivered' && delivery.state === 'waiting';
-    if (!stays) this.leave(delivery);
+  private enterClosed(event: TrackedEvent): void {
+    const stays = this.state === 'paused' && event.source.kind !== 'delivered' && event.state === 'queued';
+    if (!stays) this.leave(event);
   }
 
-  private begin(delivery: Delivery, afterMs: number): void {
-    if (afterMs > 0) this.hold(delivery, afterMs);
-    else if (this.waiting.isEmpty() && this.hasFreeSlot() && this.takePoint()) this.start(delivery);
-    else this.waiting.push(delivery);
+  private begin(event: TrackedEvent, afterMs: number): void {
+    if (afterMs > 0) this.hold(event, afterMs);
+    else if (this.waiting.size === 0 && this.hasFreeSlot() && this.takePoint()) this.start(event);
+    else this.waiting.push(event);
   }
 
   private startWaiting(): void {
@@ -216,9 +201,9 @@ export class Scheduler {
     this.isStarting = false;
   }
 
-  private nextToStart(): Delivery | undefined {
+  private nextToStart(): TrackedEvent | undefined {
     const isOver = this.state !== 'open' && !this.ackedOnArrival;
-    return isOver || this.waiting.isEmpty() || !this.hasFreeSlot() ? undefined : this.waiting.peek();
+    return isOver || this.waiting.size === 0 || !this.hasFreeSlot() ? undefined : this.waiting.peek();
   }
 
   private takePoint(): boolean {
@@ -239,26 +224,27 @@ export class Scheduler {
     return false;
   }
 
-  private start(delivery: Delivery): void {
-    delivery.state = 'running';
-    delivery.tries += 1;
+  private start(event: TrackedEvent): void {
+    event.start();
     this.running += 1;
-    this.setup.run(delivery);
+    this.host.run(event);
   }
 
   /** The ack wait has expired, so the server redelivers the event, here or to another member. */
-  private expire(delivery: Delivery): void {
-    this.setup.onExpired(delivery);
-    this.leave(delivery);
+  private expire(event: TrackedEvent): void {
+    this.host.onExpired(event.message);
+    this.leave(event);
   }
 
   /** Removes a delivery that is settled or left for redelivery. */
-  private leave(delivery: Delivery): void {
-    delivery.state = 'gone';
-    delivery.cancelHold?.();
-    this.guard.release(delivery);
-    this.lanes?.left(delivery);
-    delivery.source.left?.(delivery.isSettled());
+  private leave(event: TrackedEvent): void {
+    event.leave();
+    if (this.held.size > 0) this.held.get(event)?.();
+    this.held.delete(event);
+    this.table.update(event);
+    this.lanes?.left(event);
+    if (event.state !== 'done' && this.lanes?.has(event) !== true) event.dropPayload();
+    event.source.left?.(event.isSettled());
   }
 }
 
@@ -273,51 +259,11 @@ const maxBurst = 64;
  */
 const pinnedReserveRatio = 1 / 3;
 
-interface SchedulerSetup extends Pick<DeliveryPipelineSetup, 'options' | 'clock' | 'decode' | 'quota'> {
+interface SchedulerHost {
+  /** Decodes an event to find its lane. */
+  readonly decode: (message: DriverMessage) => unknown;
   /** Runs the handler. `ended()` is called when it has ended, which may be before this returns. */
-  readonly run: (delivery: Delivery) => void;
-  /** Called when a delivery is dropped because its ack wait has expired. */
-  readonly onExpired: (delivery: Delivery) => void;
-}
-
-/**
- * A FIFO of deliveries waiting for a slot. It is a linked list, so `take()` is O(1). A delivery is in it at most once.
- */
-export class DeliveryQueue {
-  private first: Delivery | undefined;
-  private last: Delivery | undefined;
-  private size = 0;
-
-  push(delivery: Delivery): void {
-    if (this.last === undefined) this.first = delivery;
-    else this.last.nextWaiting = delivery;
-    this.last = delivery;
-    this.size += 1;
-  }
-
-  peek(): Delivery | undefined {
-    return this.first;
-  }
-
-  take(): Delivery | undefined {
-    const { first } = this;
-    if (first === undefined) return undefined;
-    this.first = first.nextWaiting;
-    first.nextWaiting = undefined;
-    if (this.first === undefined) this.last = undefined;
-    this.size -= 1;
-    return first;
-  }
-
-  count(): number {
-    return this.size;
-  }
-
-  isEmpty(): boolean {
-    return this.size === 0;
-  }
-
-  clear(): void {
-    while (this.take() !== undefined);
-  }
+  readonly run: (event: TrackedEvent) => void;
+  /** Called when an event is dropped because its ack wait has expired. */
+  readonly onExpired: (message: DriverMessage) => void;
 }

@@ -210,6 +210,10 @@ export class SequenceMap<Value> {
     return this.sequence ?? this.several?.keys().next().value;
   }
 
+  values(): Iterable<Value> {
+    return this.sequence === undefined ? (this.several?.values() ?? []) : [this.value as Value];
+  }
+
   entries(): [sequence: number, value: Value][] {
     if (this.sequence !== undefined) return [[this.sequence, this.value as Value]];
     return this.several === undefined ? [] : [...this.several];

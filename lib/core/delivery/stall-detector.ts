@@ -5,13 +5,12 @@ import type { FailingEvent } from '../failing-events.js';
 import { stalledForMs } from '../problems.js';
 import type { Stall } from '../problems.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
-import type { Delivery } from './delivery.js';
-import { redeliveryTimeoutMs } from './failure-memory.js';
-import type { Failure, FailureMemory } from './failure-memory.js';
+import type { EventTable, FailedEvent } from './event-table.js';
+import { redeliveryTimeoutMs } from './tracked-event.js';
+import type { TrackedEvent } from './tracked-event.js';
 import type { Run } from './run.js';
 import type { Runner } from './runner.js';
 import type { Scheduler } from './scheduler.js';
-import type { UnackedEvents } from './unacked-events.js';
 
 /**
  * Applies the definition of a stall (`stalledForMs()`) to one handler. A run waits for its handler to return, and the
@@ -24,24 +23,22 @@ export class StallDetector {
 
   constructor(
     private readonly setup: DeliveryPipelineSetup,
+    private readonly table: EventTable,
     private readonly scheduler: Scheduler,
     private readonly runner: Runner,
-    private readonly failures: FailureMemory,
-    private readonly unacked: UnackedEvents,
   ) {}
 
   /** Call it after each ack, and at the end of a pause. */
   recordProgress(): void {
     this.failingPeriod = undefined;
     // Hot path: without such events nothing waits, so the time is not needed.
-    if (!this.failures.isEmpty() || !this.unacked.isEmpty()) this.progressAtMs = this.setup.clock.nowMs();
+    if (this.table.hasUnsettled) this.progressAtMs = this.setup.clock.nowMs();
   }
 
   /** Call it after a failure has been handled. */
-  recordFailure({ sequence, timestampNs }: DriverMessage): void {
-    const failure = this.failures.get(sequence, timestampNs);
+  recordFailure(event: TrackedEvent): void {
     const nowMs = this.setup.clock.nowMs();
-    if (failure === undefined || failure.deferMs !== undefined || failure.openUntilMs <= nowMs) return;
+    if (event.failure === undefined || event.failure.deferMs !== undefined || !event.isExpected(nowMs)) return;
     const period = this.failingPeriod;
     const sinceMs = period !== undefined && period.untilMs > nowMs ? period.sinceMs : nowMs;
     this.failingPeriod = { sinceMs, untilMs: nowMs + redeliveryTimeoutMs(this.setup.options.ackWaitMs) };
@@ -52,12 +49,12 @@ export class StallDetector {
     const { clock, options } = this.setup;
     const nowMs = realTimeOf(clock).nowMs();
     const hanging: HangingRun[] = [];
-    const check = (event: Delivery, sinceMs: number, run?: Run): void => {
+    const check = (event: TrackedEvent, sinceMs: number, run?: Run): void => {
       const forMs = stalledForMs({ sinceMs, ackWaitMs: options.ackWaitMs }, nowMs);
       if (forMs !== undefined) hanging.push({ event, run, forMs });
     };
     for (const [run, sinceMs] of this.runner.running) check(run.event, sinceMs, run);
-    for (const [event, sinceMs] of this.scheduler.decoding ?? []) check(event, sinceMs);
+    for (const { event, sinceMs } of this.scheduler.lanes?.reader.listDecoding() ?? []) check(event, sinceMs);
     return hanging.sort((one, other) => other.forMs - one.forMs);
   }
 
@@ -76,48 +73,32 @@ export class StallDetector {
     const { service, pattern, handlerName: handler, options, clock } = this.setup;
     const { maxDeliveries, deadLetter } = options;
     const common = { service, pattern, handler, maxDeliveries, canDeadLetter: deadLetter !== undefined };
-    const hanging = this.findHangingRuns().map(({ event: { message, source }, forMs }): FailingEvent => {
-      const { subject, sequence, timestampNs, redeliveryCount } = message;
-      const error = this.failures.get(sequence, timestampNs)?.lastError ?? '';
-      const details = { subject, sequence, deliveries: redeliveryCount + 1, error, forMs: Math.round(forMs) };
-      return {
-        ...common,
-        ...details,
-        state: 'hanging',
-        isStalled: true,
-        ...(source.kind === 'parked' && { isParked: true }),
-      };
-    });
-    const nowMs = clock.nowMs();
-    const isHanging = new Set(hanging.map(({ sequence }) => sequence));
+    const hanging = this.findHangingRuns();
+    const isHanging = new Set(hanging.map(({ event }) => event));
     const stall = this.scheduler.isOpen() ? this.findFailingStall(windowSize) : undefined;
-    const failed = this.failures.listOpen(nowMs).filter(({ sequence }) => !isHanging.has(sequence));
-    const failing = failed.map(
-      ({
-        subject,
-        sequence,
-        deliveries,
-        lastError: error,
-        deferMs,
-        sinceMs,
-        notBeforeMs,
-        openUntilMs,
-      }): FailingEvent => {
-        const failedAtMs = openUntilMs - redeliveryTimeoutMs(options.ackWaitMs, deferMs);
-        const retryInMs = Math.round((notBeforeMs ?? failedAtMs + (deferMs ?? options.ackWaitMs)) - nowMs);
-        const event = { ...common, subject, sequence, deliveries, error, retryInMs, state: 'failing' } as const;
-        if (deferMs !== undefined) return event;
-        const isStalled = stall?.kind === 'failing' || stall?.sequence === sequence;
-        return { ...event, forMs: Math.round(nowMs - sinceMs), isStalled };
-      },
-    );
-    return [...hanging, ...failing];
+    const nowMs = clock.nowMs();
+    const describeHanging = ({ event: { message, source, failure }, forMs }: HangingRun): FailingEvent => {
+      const { subject, sequence, redeliveryCount } = message;
+      const event = { ...common, subject, sequence, deliveries: redeliveryCount + 1, error: failure?.lastError ?? '' };
+      const isParked = source.kind === 'parked';
+      return { ...event, forMs: Math.round(forMs), state: 'hanging', isStalled: true, ...(isParked && { isParked }) };
+    };
+    const describeFailed = ({ message: { subject, sequence }, failure }: FailedEvent): FailingEvent => {
+      const { deliveries, lastError: error, deferMs, sinceMs, atMs } = failure;
+      const retryInMs = Math.round(atMs + (deferMs ?? options.ackWaitMs) - nowMs);
+      const event = { ...common, subject, sequence, deliveries, error, retryInMs, state: 'failing' } as const;
+      if (deferMs !== undefined) return event;
+      const isStalled = stall?.kind === 'failing' || stall?.sequence === sequence;
+      return { ...event, forMs: Math.round(nowMs - sinceMs), isStalled };
+    };
+    const failed = this.table.listFailed().filter((event) => !isHanging.has(event));
+    return [...hanging.map(describeHanging), ...failed.map(describeFailed)];
   }
 
   private findHangingStall(): HandlerStall | undefined {
     const [longest, ...others] = this.findHangingRuns();
     if (longest === undefined) return undefined;
-    const { message, pending } = longest.event;
+    const { message, pending, failure } = longest.event;
     const waitsFor = longest.run === undefined ? 'its deserializer or contract' : longest.run.waitsFor;
     const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
     const fix =
@@ -125,7 +106,7 @@ export class StallDetector {
     const skip = longest.run?.canBeAbandoned() === true ? this.describeSkip(pending?.message ?? message) : undefined;
     return this.toStall('hanging', message, longest.forMs, {
       cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,
-      lastError: this.failures.get(message.sequence, message.timestampNs)?.lastError,
+      lastError: failure?.lastError,
       advice: joinAdvice(fix, skip),
     });
   }
@@ -134,54 +115,52 @@ export class StallDetector {
     const { ackWaitMs } = this.setup.options;
     const { progressAtMs } = this;
     const nowMs = this.setup.clock.nowMs();
-    const open = this.failures.listOpen(nowMs).sort((one, other) => one.sinceMs - other.sinceMs);
-    const failing = open.filter(({ deferMs }) => deferMs === undefined);
-    const isFull = this.failures.holdsSlots(windowSize, nowMs);
+    const open = this.table.listFailed().sort((one, other) => one.failure.sinceMs - other.failure.sinceMs);
+    const failing = open.filter(({ failure }) => failure.deferMs === undefined);
+    const isFull = this.table.hasFailedInFlight(windowSize);
     // Deferred events wait on purpose, so they matter only if they keep new events out.
-    const oldest = failing[0] ?? (isFull ? open.find(({ holdsSlot }) => holdsSlot) : undefined);
+    const oldest = failing[0] ?? (isFull ? open.find(({ failure }) => failure.holdsSlot) : undefined);
     if (oldest === undefined) return undefined;
 
-    const sinceMs = Math.min(oldest.sinceMs, this.failingPeriod?.sinceMs ?? Infinity);
+    const sinceMs = Math.min(oldest.failure.sinceMs, this.failingPeriod?.sinceMs ?? Infinity);
     const forMs = stalledForMs({ sinceMs, progressAtMs, ackWaitMs }, nowMs);
     const full = `all ${windowSize} slots of maxInFlight are taken`;
     if (forMs !== undefined && failing.length === 0) {
       const advice = 'shorten the delay, or raise maxInFlight';
-      return this.toStall('deferred', oldest, forMs, { cause: ` is deferred, and ${full} by deferred events`, advice });
+      return this.toStall('deferred', oldest.message, forMs, {
+        cause: ` is deferred, and ${full} by deferred events`,
+        advice,
+      });
     }
     if (forMs !== undefined) {
       const more = failing.length === 1 ? '' : ` (and ${failing.length - 1} more)`;
       const cause = `${more} keeps failing, and no other event has succeeded${isFull ? `; ${full}` : ''}`;
       return this.toFailingStall('failing', oldest, forMs, cause);
     }
-    const blocking = this.scheduler.blockingSequences();
-    for (const failure of failing) {
-      const blockedMs = stalledForMs({ sinceMs: failure.sinceMs, ackWaitMs }, nowMs);
-      if (blockedMs === undefined) break;
-      if (blocking.has(failure.sequence))
-        return this.toFailingStall(
-          'lane',
-          failure,
-          blockedMs,
-          ' keeps failing, and blocks the later events of its lane',
-        );
-    }
-    return undefined;
+    const blocking = failing.find((event) => this.scheduler.lanes?.isBlocking(event));
+    const blockedMs = blocking && stalledForMs({ sinceMs: blocking.failure.sinceMs, ackWaitMs }, nowMs);
+    if (blocking === undefined || blockedMs === undefined) return undefined;
+    return this.toFailingStall('lane', blocking, blockedMs, ' keeps failing, and blocks the later events of its lane');
   }
 
   private findUnackedStall(): HandlerStall | undefined {
-    const oldest = this.unacked.oldest();
+    const getSinceMs = (event: TrackedEvent): number => event.unackedSinceMs ?? 0;
+    const [oldest] = this.table.listUnacked().sort((one, other) => getSinceMs(one) - getSinceMs(other));
     if (oldest === undefined) return undefined;
     const { clock, options } = this.setup;
-    const wait = { sinceMs: oldest.sinceMs, progressAtMs: this.progressAtMs, ackWaitMs: options.ackWaitMs };
+    const wait = { sinceMs: getSinceMs(oldest), progressAtMs: this.progressAtMs, ackWaitMs: options.ackWaitMs };
     const forMs = stalledForMs(wait, clock.nowMs());
     if (forMs === undefined) return undefined;
     const advice = "with ackMode 'manual' the handler must call context.ack()";
-    return this.toStall('unacked', oldest, forMs, { cause: ' was handled, but no event has been acked', advice });
+    return this.toStall('unacked', oldest.message, forMs, {
+      cause: ' was handled, but no event has been acked',
+      advice,
+    });
   }
 
-  private toFailingStall(kind: HandlerStall['kind'], failure: Failure, forMs: number, cause: string): HandlerStall {
-    const advice = joinAdvice('fix that error', this.describeSkip(failure) ?? 'set the option deadLetter');
-    return this.toStall(kind, failure, forMs, { cause, lastError: failure.lastError, advice });
+  private toFailingStall(kind: HandlerStall['kind'], event: FailedEvent, forMs: number, cause: string): HandlerStall {
+    const advice = joinAdvice('fix that error', this.describeSkip(event.message) ?? 'set the option deadLetter');
+    return this.toStall(kind, event.message, forMs, { cause, lastError: event.failure.lastError, advice });
   }
 
   /** `details.cause` continues the name of the event. */
@@ -209,7 +188,7 @@ export interface HandlerStall extends Stall {
 }
 
 interface HangingRun {
-  readonly event: Delivery;
+  readonly event: TrackedEvent;
   /** Undefined while the event is decoded to find its lane. */
   readonly run: Run | undefined;
   readonly forMs: number;

@@ -40,15 +40,14 @@ export class HandlerSubscription {
     setup: DeliveryPipelineSetup,
     private readonly context: ServerContext,
   ) {
-    const pipeline = new DeliveryPipeline(setup);
+    const { queueGroup, singleActive, maxInFlight } = subscribed.options;
+    // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
+    const canWiden = queueGroup !== undefined && singleActive !== true && maxInFlight > 1;
+    const pipeline = new DeliveryPipeline({ ...setup, ...(canWiden && { onFailureLeft: () => this.widen() }) });
     this.subject = subscribed.subject;
     this.pipeline = pipeline;
     this.request = this.createRequest();
     this.extraWindow = new ExtraWindow(context, this.request, this.accept, () => pipeline.hasFailedInFlight(1));
-    const { sparesOutages, queueGroup, singleActive, maxInFlight } = subscribed.options;
-    // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
-    if (sparesOutages === true && queueGroup !== undefined && singleActive !== true && maxInFlight > 1)
-      pipeline.onFailures(() => this.widen());
   }
 
   get state(): SubscriptionState {

@@ -1,0 +1,243 @@
+import type { DriverMessage } from '../driver/driver.js';
+import type { FailureTally } from './outage-detector.js';
+import type { PendingMessage, Source } from './sources.js';
+
+/**
+ * What a handler knows about one event, across its deliveries. A message that arrives again while the event is here
+ * renews its delivery; there is never a second one. CONTRIBUTING.md has a diagram of the states.
+ */
+export class TrackedEvent implements PendingMessage {
+  private current: EventState = 'queued';
+  private settled: boolean;
+  private runCount = 0;
+  private renewalCount = 0;
+  private runsBefore = Infinity;
+  private lastFailure: Failure | undefined = undefined;
+  private returnedAtMs: number | undefined = undefined;
+  /** If it has not been redelivered here by then, another member of the queue group has it. */
+  private expectedUntilMs = -Infinity;
+
+  constructor(
+    private latest: DriverMessage,
+    private from: Source,
+    private latestAtMs: number,
+    private readonly owner: EventOwner,
+  ) {
+    this.settled = from.kind === 'ackedOnArrival';
+  }
+
+  get state(): EventState {
+    return this.current;
+  }
+
+  /** Whether it is waiting or running in this process. */
+  get isHere(): boolean {
+    return this.current === 'queued' || this.current === 'running' || this.current === 'held';
+  }
+
+  get source(): Source {
+    return this.from;
+  }
+
+  /** The newest arrival. Older ones may belong to a session that has ended. */
+  get message(): DriverMessage {
+    return this.latest;
+  }
+
+  get arrivedAtMs(): number {
+    return this.latestAtMs;
+  }
+
+  get ackDeadlineMs(): number {
+    return this.latestAtMs + this.owner.ackWaitMs;
+  }
+
+  /** The message that the server would redeliver. A parked event has none. */
+  get pending(): PendingMessage | undefined {
+    return this.from.kind === 'delivered' ? this : this.from.carrier;
+  }
+
+  /** How often the handler was started in this delivery. */
+  get tries(): number {
+    return this.runCount;
+  }
+
+  /** Arrivals that did not run the handler. The server counts them as deliveries, but they are not failures. */
+  get renewals(): number {
+    return this.renewalCount;
+  }
+
+  /** An upper bound on earlier runs, if the event store has counted them. */
+  get maxRunsBefore(): number {
+    return this.runsBefore;
+  }
+
+  /** The last failed delivery. */
+  get failure(): Failure | undefined {
+    return this.lastFailure;
+  }
+
+  /** Since when its handler has been returning without an ack. */
+  get unackedSinceMs(): number | undefined {
+    return this.returnedAtMs;
+  }
+
+  /** Whether it was acked, by the pipeline or by the handler. */
+  isSettled(): boolean {
+    return this.settled;
+  }
+
+  /** False if a server that lost its state has given the same sequence to another message. */
+  isSameMessage({ timestampNs }: DriverMessage): boolean {
+    return this.latest.timestampNs === timestampNs;
+  }
+
+  /** How long it may still wait here before another process may receive it. */
+  ackWaitLeftMs(nowMs: number): number {
+    return (this.pending?.ackDeadlineMs ?? Infinity) - nowMs;
+  }
+
+  /** Whether it has failed or is unacked, and no other member seems to have taken it. */
+  isExpected(nowMs: number): boolean {
+    return this.expectedUntilMs > nowMs;
+  }
+
+  /** Restarts the wait for its redelivery, which includes any delay that its handler asked for. */
+  expectRedelivery(nowMs: number, deferMs = this.lastFailure?.deferMs): void {
+    this.expectedUntilMs = nowMs + redeliveryTimeoutMs(this.owner.ackWaitMs, deferMs);
+  }
+
+  /** Begins the next delivery of an event that is not here. */
+  redeliver(message: DriverMessage, source: Source, nowMs: number): void {
+    this.current = 'queued';
+    this.latest = message;
+    this.from = source;
+    this.latestAtMs = nowMs;
+    this.runCount = 0;
+    this.runsBefore = Infinity;
+    this.renewalCount = this.lastFailure?.renewals ?? 0;
+  }
+
+  /** The message has arrived again while the event is here. */
+  renew(message: DriverMessage, nowMs: number): void {
+    if (this.current === 'queued') this.discount();
+    this.latest = message;
+    this.latestAtMs = nowMs;
+    if (this.settled) message.ack();
+    this.owner.onRenewed(this);
+  }
+
+  /** The server has restarted the ack wait at this time. */
+  extended(fromMs: number): void {
+    if (fromMs <= this.latestAtMs) return;
+    this.latestAtMs = fromMs;
+    this.owner.onRenewed(this);
+  }
+
+  /** Excludes one arrival from the count of failed deliveries. */
+  discount(): void {
+    this.renewalCount += 1;
+  }
+
+  setRunCount(before: number): void {
+    this.runsBefore = before;
+  }
+
+  start(): void {
+    this.current = 'running';
+    this.runCount += 1;
+  }
+
+  wait(state: 'queued' | 'held'): void {
+    this.current = state;
+  }
+
+  /** @param isExpected - false if the failure takes no slot of `maxInFlight`, or is reported elsewhere */
+  failed(failure: Failure, isExpected: boolean, nowMs: number): void {
+    this.lastFailure = failure;
+    this.returnedAtMs = undefined;
+    if (isExpected) this.expectRedelivery(nowMs);
+    else this.expectedUntilMs = -Infinity;
+  }
+
+  returnedWithoutAck(nowMs: number): void {
+    if (!this.isExpected(nowMs)) this.returnedAtMs = undefined;
+    this.returnedAtMs ??= nowMs;
+    this.expectRedelivery(nowMs, 0);
+  }
+
+  /** Ends its delivery. */
+  leave(): void {
+    if (this.settled) this.current = 'done';
+    else this.current = this.returnedAtMs === undefined ? 'awaitingRedelivery' : 'awaitingAck';
+  }
+
+  /** Thousands of events may be away for days, and a message keeps its whole network buffer in memory. */
+  dropPayload(): void {
+    const { subject, sequence, timestampNs, redelivered, redeliveryCount } = this.latest;
+    this.latest = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount };
+  }
+
+  /**
+   * Idempotent. Never throws.
+   * @param message - the arrival to ack if the event is not here
+   */
+  ack(message = this.latest): void {
+    if (this.settled) return;
+    this.settled = true;
+    this.lastFailure = undefined;
+    this.returnedAtMs = undefined;
+    if (!this.isHere) {
+      this.current = 'done';
+      this.latest = message;
+    }
+    this.owner.onAcked(this, this.latest.ack());
+  }
+}
+
+/**
+ * - `queued`: it waits for the scheduler, whatever the reason.
+ * - `held`: it waits here for the time of its retry.
+ * - `running`: its deserializer, handler or transaction runs, or its failure is being handled.
+ * - `awaitingAck`: its handler has returned without an ack, which the app may still send.
+ * - `awaitingRedelivery`: it is left at its source.
+ */
+type EventState = 'queued' | 'held' | 'running' | 'awaitingAck' | 'awaitingRedelivery' | 'done';
+
+/** Shared by all events of a pipeline. */
+export interface EventOwner {
+  readonly ackWaitMs: number;
+  /** @param isSent - false if the session or subscription has ended */
+  onAcked(event: TrackedEvent, isSent: boolean): void;
+  /** Called when its ack wait restarts. */
+  onRenewed(event: TrackedEvent): void;
+}
+
+export interface Failure {
+  /** When it began to fail, or to be deferred, by the delivery clock. */
+  readonly sinceMs: number;
+  /** When this delivery failed. */
+  readonly atMs: number;
+  /** Failed deliveries by the count of this process or of the server. */
+  readonly deliveries: number;
+  renewals: number;
+  /** The wait that the handler asked for. Unit: milliseconds. */
+  readonly deferMs: number | undefined;
+  /** The earliest time for the next run, unless the server keeps the delay. */
+  readonly notBeforeMs: number | undefined;
+  /** False if the server keeps its delay, and sends other events meanwhile. */
+  readonly holdsSlot: boolean;
+  /** Set if this process will not run it again, since it cannot succeed and there is no `deadLetter`. */
+  readonly givenUp: { readonly error: unknown } | undefined;
+  /** The start of the last error, for operators. */
+  readonly lastError: string;
+  /** With the option `sparesOutages`. */
+  readonly tally: FailureTally | undefined;
+}
+
+/** After this long without a redelivery, another member must have an unacked event. */
+export function redeliveryTimeoutMs(ackWaitMs: number, deferMs = 0): number {
+  return ackWaitMs * 2 + deferMs;
+}
+
+const noPayload = { data: Buffer.alloc(0), headerText: '', native: undefined, ack: () => false };
