@@ -24,6 +24,12 @@ export abstract class StanEventStore<Tx = unknown> {
    */
   assertWritable?(): Promise<void>;
 
+  /**
+   * How many transactions it can run at once, as a connection pool limits them. Further events wait in the transport,
+   * where they do not count as running. Called for each event.
+   */
+  maxTransactions?(): number;
+
   /** The database's time limit for a transaction, if it has one. */
   transactionLimit?(): Promise<TransactionLimit | undefined>;
 

@@ -252,7 +252,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /**
    * Stops handling a subject until `resume()`, or for `forMs`. Running handlers finish and ack, and the service keeps its
    * position. With the option `control` the pause applies to all instances and survives restarts; without it, to this
-   * instance until it stops. Resolves once no handler of the subject is running here. During shutdown it stores nothing.
+   * instance until it stops. Resolves once no handler of the subject is running here, but at the latest when the pause
+   * ends, or after the longer of `ackWaitMs` and `drainTimeoutMs`. During shutdown it stores nothing.
    * @throws NotConnectedError (STAN_NOT_CONNECTED) before `listen()`; NewerEventVersionError (STAN_NEWER_EVENT_VERSION) if a
    * newer release has stored a pause; InvalidOptionError (STAN_INVALID_OPTION) for a subject within a handler's pattern
    */

@@ -4,7 +4,6 @@ import { BaseRpcContext } from '@nestjs/microservices';
 import { inspect } from 'node:util';
 
 import { nsPerMs } from '../core/clock.js';
-import { retainShape } from '../core/kept-shapes.js';
 import type { HandlerDelivery } from '../core/delivery/run.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
@@ -32,6 +31,15 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {
     super(transaction === undefined ? [delivery] : [delivery, transaction]);
     this.batchScope = batchScope;
+  }
+
+  /**
+   * Aborts when the transport stops waiting for this run: `drainTimeoutMs` has passed in a shutdown, or an operator has
+   * dead-lettered the event. Pass it to `fetch()` and other calls, and let their error propagate: a failure after the abort
+   * does not count, whereas a handler that returns during a shutdown still acks its event.
+   */
+  get signal(): AbortSignal {
+    return this.args[0].signal;
   }
 
   /** The subject (STAN: channel) the event was published on. */
@@ -181,5 +189,3 @@ export const StanTransaction: () => ParameterDecorator = createParamDecorator(
   (_: unknown, execution: ExecutionContext): unknown =>
     execution.switchToRpc().getContext<StanContext>().getTransaction(),
 );
-
-retainShape(new StanContext({} as HandlerDelivery));

@@ -2,7 +2,7 @@ import type { DeadLetter } from '../../lib/core/dead-letters/dead-letter.js';
 import type { DeliveryEvent } from '../../lib/core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../lib/core/delivery/delivery-pipeline.js';
 import type { Run } from '../../lib/core/delivery/run.js';
-import type { Quota } from '../../lib/core/delivery/quota.js';
+import type { Limit } from '../../lib/core/delivery/limit.js';
 import { resolveSubscriptionOptions } from '../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../lib/core/options/subscription.js';
 import { decodeJson } from '../../lib/core/payload/codec.js';
@@ -57,7 +57,7 @@ export class PipelineHarness {
   /** Called with each delivery event. */
   onEvent: (event: DeliveryEvent) => void = () => undefined;
 
-  constructor(options: StanSubscriptionOptions = {}, createQuota?: (clock: FakeClock) => Quota) {
+  constructor(options: StanSubscriptionOptions = {}, createLimit?: (clock: FakeClock) => Limit) {
     this.pipeline = new DeliveryPipeline({
       options: resolveSubscriptionOptions(options, undefined),
       handlerName: 'Tickets.created',
@@ -81,7 +81,7 @@ export class PipelineHarness {
       hasListeners: () => this.hasListeners,
       getTraceId: () => this.traceId,
       clock: this.clock,
-      quota: createQuota?.(this.clock),
+      limits: createLimit && [createLimit(this.clock)],
     });
   }
 

@@ -1,18 +1,24 @@
 import { queueMicrotask } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
+import { isSharedGroup } from '../options/single-slot.js';
 import { PeriodicTask } from '../periodic-task.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable } from './event-table.js';
 import type { TrackedEvent } from './tracked-event.js';
 
-/** Times the ack waits of a handler's events, extends them if the broker can, and warns when they run out. */
+/**
+ * Keeps the runs of a handler within their ack waits, after which another instance may run the same event. If the broker
+ * can restart an ack wait, a queued event gets a new one when it starts. Otherwise it starts only if as much is left as
+ * the handler's recent runs took.
+ */
 export class AckWaits {
   private readonly extensions: PeriodicTask;
   /** The time of the socket read that is being dispatched. */
   private readAtMs: number | undefined = undefined;
   /** The last event of that read whose handler finished synchronously. */
   private lastOfRead: TrackedEvent | undefined = undefined;
+  private slowestRunMs = 0;
   private hasWarned = false;
   private orderWarnedAtMs = -Infinity;
 
@@ -31,6 +37,24 @@ export class AckWaits {
       queueMicrotask(this.endRead);
     }
     return this.readAtMs;
+  }
+
+  /** Whether a queued event may start now. */
+  leavesTimeToStart(event: TrackedEvent, nowMs: number): boolean {
+    return event.ackWaitLeftMs(nowMs) > this.getReserveMs(event);
+  }
+
+  /** Call it when a queued event starts. */
+  restart(event: TrackedEvent, nowMs: number): void {
+    const { options } = this.setup;
+    const { pending } = event;
+    const hasWaited = event.ackWaitLeftMs(nowMs) < options.ackWaitMs * (1 - margin / 2);
+    if (hasWaited && this.isAtRisk(event) && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
+  }
+
+  /** Call it after a successful asynchronous run. One that exceeds the ack wait does so whenever it starts. */
+  recordRun(tookMs: number): void {
+    if (tookMs < this.setup.options.ackWaitMs) this.slowestRunMs = Math.max(tookMs, this.slowestRunMs * decayPerRun);
   }
 
   /** Extends ack waits until all events are settled, or until `close()`. */
@@ -68,6 +92,20 @@ export class AckWaits {
     this.warn(message, tookMs);
   }
 
+  /** The failure policy decides when a retry fits, and an ack wait that is being extended does not run out. */
+  private isAtRisk({ tries, pending }: TrackedEvent): boolean {
+    return tries === 0 && pending?.message.extend === undefined && isSharedGroup(this.setup.options);
+  }
+
+  private getReserveMs(event: TrackedEvent): number {
+    const { ackWaitMs } = this.setup.options;
+    // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
+    if (event.message.release !== undefined) return ackWaitMs / extensionsPerAckWait;
+    if (!this.isAtRisk(event)) return 0;
+    if (event.pending?.message.restartAckWait !== undefined) return ackWaitMs * margin;
+    return Math.min(this.slowestRunMs * (1 + margin * 2), ackWaitMs * (1 - margin));
+  }
+
   private warn(message: DriverMessage, tookMs: number, more?: { readonly orderAtRisk: true }): void {
     const timing = { tookMs: Math.round(tookMs), ackWaitMs: this.setup.options.ackWaitMs };
     this.setup.emit({ type: 'ackWaitNear', ...getMessageAttributes(this.setup, message), ...timing, ...more });
@@ -98,3 +136,9 @@ const extensionsPerAckWait = 3;
 
 /** A handler that takes this fraction of its ack wait is reported as slow. */
 const nearAckWait = 0.8;
+
+/** The fraction of an ack wait that is allowed for the network and for pauses of the process. */
+const margin = 0.1;
+
+/** A slow run counts half as much 23 runs later. */
+const decayPerRun = 0.97;

@@ -6,7 +6,7 @@ import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeadLetterRequests } from '../dead-letters/dead-letter-requests.js';
 import type { Run } from './run.js';
 import type { FailureClassifier } from './classify-failure.js';
-import type { Quota } from './quota.js';
+import type { Limit } from './limit.js';
 
 /**
  * What follows a failure: another run in this process (`retry`), another delivery by the server, the dead-letter
@@ -127,7 +127,7 @@ export interface AckWaitNearEvent extends DeliveryAttributes {
 
 /**
  * The handler was not started for a delivery. The reasons: the event is already `running` here or `waiting` to start;
- * it was `handled` before, and is acked again; it waited past its ack wait (`expired`); it arrived before the delay of
+ * it was `handled` before, and is acked again; too little of its ack wait was left (`expired`); it arrived before the delay of
  * a `RetryLaterException` was over (`tooEarly`); it was `givenUp`; its version (`stale`) or its id (`duplicate`) was
  * already applied.
  * @publicApi
@@ -198,8 +198,12 @@ export interface DeliveryPipelineSetup {
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
   /** Events that an operator wants dead-lettered instead of handled. */
   readonly deadLetterRequests?: DeadLetterRequests | undefined;
-  /** With the option `rateLimit`. */
-  readonly quota?: Quota | undefined;
+  /** What each run needs, in the order in which it is taken. Only the last limit may have `release()`. */
+  readonly limits?: readonly Limit[] | undefined;
+  /** True if the app has declared that its handlers may run for any length of time. */
+  readonly allowsLongRuns?: boolean | undefined;
+  /** Called when `DeliveryPipeline.demand()` may have grown. */
+  readonly onDemand?: () => void;
   /** Must not throw. */
   readonly emit: (event: DeliveryEvent) => void;
   /** `handled` events are created only if this returns true. */

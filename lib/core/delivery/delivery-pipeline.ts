@@ -1,4 +1,5 @@
 import type { DriverMessage } from '../driver/driver.js';
+import type { StanError } from '../errors/base.js';
 import type { StartAt } from '../options/subscription.js';
 import { AckWaits } from './ack-waits.js';
 import { getMessageAttributes } from './delivery-event.js';
@@ -36,7 +37,9 @@ export class DeliveryPipeline {
     this.table = new EventTable(owner, clock, tableCapacity + options.maxInFlight);
     this.guard = new RedeliveryGuard(options, clock);
     this.ackWaits = new AckWaits(setup, this.table);
-    this.scheduler = new Scheduler(setup, this.table, {
+    this.scheduler = new Scheduler(setup, this.table, this.ackWaits, {
+      runsHandler: ({ source, message }) =>
+        source.kind !== 'delivered' || this.runner.findRequest(message) === undefined,
       decode: (message) => this.runner.inOwnContext(setup.decode, message),
       run: (event) => this.runner.start(event),
       onExpired: (message) => this.skip(message, 'expired'),
@@ -53,6 +56,11 @@ export class DeliveryPipeline {
   /** The events that wait to be started, for whatever reason. */
   waitingCount(): number {
     return this.table.listHere().filter(({ state }) => state === 'queued').length;
+  }
+
+  /** See `Scheduler.demand()`. */
+  demand(): number {
+    return this.scheduler.demand();
   }
 
   /** The number of non-empty lanes. */
@@ -132,6 +140,11 @@ export class DeliveryPipeline {
     this.scheduler.stop();
   }
 
+  /** Aborts the signal of each running handler, since the transport has stopped waiting for them. */
+  abortRuns(reason: StanError): void {
+    for (const run of [...this.runner.running.keys()]) run.abort(reason);
+  }
+
   /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
   close(): void {
     this.ackWaits.close();
@@ -163,7 +176,7 @@ export class DeliveryPipeline {
     else if (leavesTimeToRun(delayMs, this.setup.options.ackWaitMs)) return delayMs;
     else {
       // A delayed nak would have avoided this delivery, so it must not use up `maxDeliveries`.
-      if (message.retryAfter !== undefined) failure.renewals += 1;
+      if (message.retryAfter !== undefined) event.discount();
       this.skip(message, 'tooEarly');
     }
     return undefined;
@@ -173,8 +186,8 @@ export class DeliveryPipeline {
     if (event.source.kind === 'delivered') this.guard.settled(event.message);
     this.table.update(event);
     this.stalls.recordProgress();
-    if (!isSent) this.setup.onAckDropped?.(event.message);
     this.scheduler.settled(event);
+    if (!isSent) this.setup.onAckDropped?.(event.message);
   }
 
   private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], more?: { error: unknown }): void {

@@ -3,7 +3,7 @@ import { InvalidPayloadError } from '../errors/publish.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError, isError } from '../errors/describe.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
-import { isSingleSlotMember } from '../options/single-slot.js';
+import { isSharedGroup, isSingleSlotMember } from '../options/single-slot.js';
 import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { Failure, TrackedEvent } from './tracked-event.js';
@@ -57,9 +57,23 @@ export class FailureHandler {
       this.report(run, error, event.message.redeliveryCount + 1, 'lost');
       return undefined;
     }
+    const { message } = event;
+    const { options, classifier } = this.setup;
+    if (run.isAborted) {
+      // The transport has stopped waiting, so the failure is not the event's fault.
+      if (isSharedGroup(options)) message.retryAfter?.(0);
+      this.report(run, error, message.redeliveryCount + 1, toAfterFailure({ action: 'leave' }, event));
+      return undefined;
+    }
     const deliveries = this.countDeliveries(event);
-    const tally = this.assessFailure(event, error, replaced);
-    const decision = this.policy.decide({
+    const { kind } = classifyFailure({ error, replaced }, classifier);
+    const failed = {
+      sequence: message.sequence,
+      errors: [error, ...replaced],
+      isExempt: kind === 'deferred' || kind === 'storeUnavailable',
+    };
+    const tally = this.outages?.assess(failed, event.failure?.tally);
+    let decision = this.policy.decide({
       error,
       replaced,
       deliveries,
@@ -71,14 +85,28 @@ export class FailureHandler {
       isReplayed: isReplayed(event),
       announcedAsLast: run.announcedAsLast,
     });
-    const isCounted = !isStoreUnavailable(error);
-    const shown = isCounted ? deliveries : event.message.redeliveryCount + 1;
-    const step = { ...(isCounted && this.describeLimit(event)), ...this.describeDelay(decision) };
-    this.report(run, error, shown, toAfterFailure(decision, event), step);
-    if (decision.action === 'retry') return decision.afterMs;
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
-    if (!isCounted) event.discount();
-    this.remember(event, isCounted ? deliveries : (event.failure?.deliveries ?? 0), error, decision, tally);
+    let isCounted = !isStoreUnavailable(error);
+    const canFreeSlot = message.freeSlot !== undefined && isSharedGroup(options) && options.maxInFlight > 1;
+    if (decision.action === 'retry' && kind === 'deferred' && canFreeSlot) {
+      // A short delay is spent here, since the server would count a delivery for each. Only memory limits that.
+      isCounted = failureContext.heldCount < options.maxInFlight * maxHeldWindows;
+      if (isCounted) message.freeSlot?.();
+      else decision = { action: 'leave', notBeforeMs: decision.afterMs };
+    }
+    if (decision.action !== 'retry') {
+      if (!isCounted) event.discount();
+      this.remember(event, isCounted ? deliveries : (event.failure?.deliveries ?? 0), error, decision, tally);
+    }
+    const step = { ...(isCounted && this.describeLimit(event)), ...this.describeDelay(decision) };
+    this.report(
+      run,
+      error,
+      isCounted ? deliveries : message.redeliveryCount + 1,
+      toAfterFailure(decision, event),
+      step,
+    );
+    if (decision.action === 'retry') return decision.afterMs;
     if (decision.action === 'leave') this.outages?.failed();
     if (decision.action === 'deadLetter') await this.deadLetter(event, error, deliveries);
     else await event.source.postpone?.(error, deliveries, this.notBeforeMs(decision));
@@ -123,21 +151,6 @@ export class FailureHandler {
     await this.deadLetter(event, error, this.countDeliveries(event) - 1);
   }
 
-  private assessFailure(
-    { message: { sequence }, failure }: TrackedEvent,
-    error: unknown,
-    replaced: readonly unknown[] = [],
-  ): FailureTally | undefined {
-    if (this.outages === undefined) return undefined;
-    const { kind } = classifyFailure({ error, replaced }, this.setup.classifier);
-    const run = {
-      sequence,
-      errors: [error, ...replaced],
-      isExempt: kind === 'deferred' || kind === 'storeUnavailable',
-    };
-    return this.outages.assess(run, failure?.tally);
-  }
-
   private remember(
     event: TrackedEvent,
     deliveries: number,
@@ -145,7 +158,7 @@ export class FailureHandler {
     decision: FailureDecision,
     tally?: FailureTally,
   ): void {
-    const { message, failure: previous, source, renewals } = event;
+    const { message, failure: previous, source } = event;
     const { options, clock } = this.setup;
     const nowMs = clock.nowMs();
     const deferMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
@@ -156,12 +169,10 @@ export class FailureHandler {
       sinceMs: isContinued ? previous.sinceMs : nowMs,
       atMs: nowMs,
       deliveries,
-      renewals,
       deferMs,
       notBeforeMs: isKeptHere ? nowMs + deferMs : undefined,
       // Outside of a queue group, and with `singleActive`, the server's own limit counts deferred events too.
-      holdsSlot:
-        deferMs === undefined || isKeptHere || options.queueGroup === undefined || options.singleActive === true,
+      holdsSlot: deferMs === undefined || isKeptHere || !isSharedGroup(options),
       givenUp: decision.action === 'giveUp' ? { error } : undefined,
       lastError: summarize(error),
       tally,
@@ -240,7 +251,12 @@ export interface FailureContext {
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */
   readonly mayRetryHere: boolean;
+  /** How many events are waiting here for a retry. */
+  readonly heldCount: number;
 }
+
+/** How many deferred events wait in the process, as a multiple of `maxInFlight`. Further ones wait on the server. */
+const maxHeldWindows = 16;
 
 type DeliveryStep = Pick<HandlerErrorEvent, 'retryInMs' | 'maxDeliveries'>;
 

@@ -91,6 +91,7 @@ export class Lanes {
     if (entry === undefined) return;
     stopWaiting(entry);
     this.entries.delete(event);
+    event.dropPayload();
     const { lane, previous, next } = entry;
     link(lane, previous, next);
     if (previous === undefined) this.startHead(lane);

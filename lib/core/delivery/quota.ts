@@ -3,23 +3,25 @@ import type { Clock, ClockTimer } from '../clock.js';
 import { errorText } from '../errors/describe.js';
 import type { StanRateLimiter } from '../options/server-and-client.js';
 import type { ProblemRegistry } from '../problems.js';
+import type { Limit, LimitUser } from './limit.js';
 
 /**
  * Hands out the points of one rate limiter to the handlers of a server, in turn. At most one request to the limiter is
  * open, so a backlog causes no burst of queries, and no handler starves another.
  */
-export class Quota {
+export class Quota implements Limit {
+  readonly burst = 1;
   /** The handlers that have an event waiting for a point, in the order in which they are served. */
-  private readonly waiting = new Set<QuotaUser>();
+  private readonly waiting = new Set<LimitUser>();
   /** The handler that may use the point just granted. */
-  private holder: QuotaUser | undefined;
+  private holder: LimitUser | undefined;
   private isBusy = false;
   private timer: ClockTimer | undefined;
 
   constructor(private readonly setup: QuotaSetup) {}
 
-  /** Takes a point if one was just granted to the user. Otherwise requests one, and calls `onPoint()` later. */
-  tryTake(user: QuotaUser): boolean {
+  /** Takes a point if one was just granted to the user. Otherwise requests one, and calls `onAvailable()` later. */
+  tryTake(user: LimitUser): boolean {
     if (this.holder === user) {
       this.holder = undefined;
       return true;
@@ -30,7 +32,7 @@ export class Quota {
   }
 
   /** Withdraws a request, so that a pause or a shutdown does not wait for the limiter. */
-  cancel(user: QuotaUser): void {
+  cancel(user: LimitUser): void {
     this.waiting.delete(user);
     if (this.waiting.size > 0) return;
     this.timer?.cancel();
@@ -55,7 +57,7 @@ export class Quota {
     if (user === undefined) return;
     this.waiting.delete(user);
     this.holder = user;
-    user.onPoint();
+    user.onAvailable();
     this.holder = undefined;
   }
 
@@ -86,12 +88,6 @@ export class Quota {
       return retryMs;
     }
   }
-}
-
-/** A handler's scheduler. */
-export interface QuotaUser {
-  /** Until this returns, one call of `tryTake()` succeeds. Must not throw. */
-  onPoint(): void;
 }
 
 interface QuotaSetup {

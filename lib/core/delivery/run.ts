@@ -17,8 +17,7 @@ export class Run implements HandlerDelivery {
     readonly event: TrackedEvent,
     /** Recorded only if there are listeners. */
     private readonly startedAtMs: number | undefined,
-    /** Returns undefined if the outcome of a failure cannot be predicted. */
-    private readonly predictLastAttempt: (run: Run) => boolean | undefined,
+    private readonly host: RunHost,
   ) {}
 
   get message(): DriverMessage {
@@ -61,12 +60,16 @@ export class Run implements HandlerDelivery {
   }
 
   isLastAttempt(): boolean {
-    this.prediction = this.predictLastAttempt(this);
+    this.prediction = this.host.predictLastAttempt(this);
     return this.prediction === true;
   }
 
   setRunCount(before: number): void {
     this.event.setRunCount(before);
+  }
+
+  releaseConnection(): void {
+    this.host.releaseLimits(this);
   }
 
   failedWith(error: unknown): void {
@@ -97,6 +100,12 @@ export class Run implements HandlerDelivery {
   }
 }
 
+export interface RunHost {
+  /** Returns undefined if the outcome of a failure cannot be predicted. */
+  predictLastAttempt(run: Run): boolean | undefined;
+  releaseLimits(run: Run): void;
+}
+
 const noErrors: readonly unknown[] = [];
 
 /** The view of a run that the handler and its context get. */
@@ -116,6 +125,8 @@ export interface HandlerDelivery {
   isLastAttempt(): boolean;
   /** Sets the number of earlier runs as counted by the event store. Only for events delivered by the server. */
   setRunCount?(before: number): void;
+  /** Lets another event have its database connection, since it is about to wait without one. */
+  releaseConnection?(): void;
   /**
    * Records an error before an interceptor or exception filter replaces it, since the transport only sees the
    * replacement. See `classifyFailure()`.

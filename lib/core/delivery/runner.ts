@@ -13,10 +13,11 @@ import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { TrackedEvent } from './tracked-event.js';
 import type { FailureContext, FailureHandler } from './failure-handler.js';
 import { Run } from './run.js';
+import type { RunHost } from './run.js';
 import type { Scheduler } from './scheduler.js';
 
 /** Runs the events that the scheduler starts: it decodes each, calls the handler, and settles the outcome. */
-export class Runner {
+export class Runner implements RunHost {
   /** The runs that continue asynchronously, and since when in real time. Synchronous runs cannot hang. */
   private readonly watched = new Map<Run, number>();
   /** Each run gets its own child of this async context, so `enterWith()` cannot leak between events. */
@@ -38,7 +39,7 @@ export class Runner {
   /** Never throws. */
   start(event: TrackedEvent): void {
     const { clock, hasListeners } = this.setup;
-    this.inOwnContext(this.decode, new Run(event, hasListeners() ? clock.nowMs() : undefined, this.isLastAttempt));
+    this.inOwnContext(this.decode, new Run(event, hasListeners() ? clock.nowMs() : undefined, this));
   }
 
   inOwnContext<Argument, Result>(work: (argument: Argument) => Result, argument: Argument): Result {
@@ -59,6 +60,14 @@ export class Runner {
     );
     if (event.source.kind !== 'parked') this.end(run);
     return requested;
+  }
+
+  predictLastAttempt({ event }: Run): boolean | undefined {
+    return this.failureHandler.isLastAttempt(event, this.getFailureContext(event));
+  }
+
+  releaseLimits({ event }: Run): void {
+    this.scheduler.releaseLimits(event);
   }
 
   findRequest(message: DriverMessage): DeadLetterRequest | undefined {
@@ -88,13 +97,12 @@ export class Runner {
     if (decoded instanceof DecodedEvent) run.headers = decoded.headers;
     let outcome: Promise<unknown> | undefined;
     try {
+      if (run.isAborted) throw run.signal.reason;
       outcome = this.setup.handle(decoded instanceof DecodedEvent ? decoded.data : decoded, run);
     } catch (error) {
       this.fail(run, error, false);
       return;
     }
-    // A lane starts its next event as soon as one ends. The promise prevents unbounded recursion.
-    if (outcome === undefined && this.setup.options.lane !== undefined) outcome = Promise.resolve();
     if (outcome === undefined) this.succeed(run, outcome);
     else this.watch(run, outcome, this.succeed, false);
   };
@@ -109,6 +117,8 @@ export class Runner {
 
   private readonly succeed = (run: Run, outcome: unknown): void => {
     const { event } = run;
+    const sinceMs = this.watched.size > 0 ? this.watched.get(run) : undefined;
+    if (sinceMs !== undefined) this.ackWaits.recordRun(realTimeOf(this.setup.clock).nowMs() - sinceMs);
     if (outcome !== 'left') {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped') this.failureHandler.succeeded(event);
@@ -132,6 +142,7 @@ export class Runner {
     void this.failureHandler.failed(run, { error, isDecoding }, this.getFailureContext(event)).then((retryInMs) => {
       this.ackWaits.check(event);
       this.end(run, retryInMs);
+      if (event.state === 'awaitingRedelivery' && event.failure?.givenUp === undefined) this.setup.onFailureLeft?.();
     });
   }
 
@@ -172,14 +183,12 @@ export class Runner {
     this.setup.emit({ type: 'handled', ...attributes, deliveries: message.redeliveryCount + 1, ...timing });
   }
 
-  private readonly isLastAttempt = ({ event }: Run): boolean | undefined =>
-    this.failureHandler.isLastAttempt(event, this.getFailureContext(event));
-
   private getFailureContext(event: TrackedEvent): FailureContext {
     return {
       ackWaitLeftMs: event.ackWaitLeftMs(this.setup.clock.nowMs()),
       // Parked events are retried from the event store, which counts each run.
       mayRetryHere: this.scheduler.isOpen() && event.source.kind !== 'parked',
+      heldCount: this.scheduler.heldCount(),
     };
   }
 }

@@ -1,25 +1,33 @@
 import { setImmediate } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { Fifo } from '../fifo.js';
+import { isSharedGroup } from '../options/single-slot.js';
 import { IdleSignal } from '../synchronization.js';
+import type { AckWaits } from './ack-waits.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
-import type { TrackedEvent } from './tracked-event.js';
 import type { EventTable } from './event-table.js';
 import { byTime, Lanes } from './lanes.js';
+import type { LimitUser } from './limit.js';
+import type { TrackedEvent } from './tracked-event.js';
 
 /**
- * Decides which deliveries of a handler may run now: none during a pause, one at a time in each lane, and never more than
- * `concurrency`. With `rateLimit`, each run also needs a point of the quota.
+ * Decides when each event of a handler starts: the handler is not paused, the event's lane and a slot of `concurrency` are
+ * free, enough of its ack wait is left, and each of the handler's limits allows it.
  */
-export class Scheduler {
+export class Scheduler implements LimitUser {
   /** Undefined without the option `lane`. */
   readonly lanes: Lanes | undefined;
-  /** The events that wait for a slot, in order. */
-  private waiting = new Fifo<TrackedEvent>();
-  /** The held events, each with the function that cancels its timer. */
-  private readonly held = new Map<TrackedEvent, () => void>();
-  private readonly ackedOnArrival: boolean;
+  /** The events whose lane is free, in order. */
+  private ready = new Fifo<TrackedEvent>();
+  /** The cancel function of each timer: of a held event, or of the first ready one while it waits for its redelivery. */
+  private readonly timers = new Map<TrackedEvent, () => void>();
+  /** How many of the limits have allowed the next start. */
+  private takenCount = 0;
+  /** The runs that have yet to release what they took from the limits. */
+  private readonly holdingLimits = new Set<TrackedEvent>();
   private running = 0;
+  /** The runs that have ended in the current and in the previous period of `soonMs`. */
+  private readonly finished = { current: 0, previous: 0, sinceMs: 0 };
   /** How many handlers may run before the event loop has had a turn; see `maxBurst`. */
   private burstLimit = maxBurst;
   private isNextBurstScheduled = false;
@@ -30,22 +38,20 @@ export class Scheduler {
   constructor(
     private readonly setup: DeliveryPipelineSetup,
     private readonly table: EventTable,
+    private readonly ackWaits: AckWaits,
     private readonly host: SchedulerHost,
   ) {
-    const { lane, ackWaitMs, ackMode } = setup.options;
-    this.ackedOnArrival = ackMode === 'onDelivery';
-    this.lanes =
-      lane === undefined
-        ? undefined
-        : new Lanes({
-            lane,
-            ackWaitMs,
-            clock: setup.clock,
-            decode: host.decode,
-            isInTime: (event) => this.isInTime(event),
-            begin: (event, afterMs) => this.begin(event, afterMs),
-            expire: (event) => this.expire(event),
-          });
+    const { lane, ackWaitMs } = setup.options;
+    if (lane === undefined) return;
+    this.lanes = new Lanes({
+      lane,
+      ackWaitMs,
+      clock: setup.clock,
+      decode: host.decode,
+      isInTime: (event) => ackWaits.leavesTimeToStart(event, setup.clock.nowMs()),
+      begin: (event, afterMs) => this.enqueue(event, afterMs),
+      expire: (event) => this.expire(event),
+    });
   }
 
   /** False while paused or stopped. */
@@ -53,20 +59,35 @@ export class Scheduler {
     return this.state === 'open';
   }
 
-  /** See `QuotaUser`. */
-  onPoint(): void {
-    this.startWaiting();
-  }
-
   runningCount(): number {
     return this.running;
   }
 
-  /** Schedules a delivery to run as soon as possible, but no earlier than `afterMs` from now. */
+  heldCount(): number {
+    return this.timers.size;
+  }
+
+  /** How many more events it can start soon: one for each free slot, and as many as it has just finished. */
+  demand(): number {
+    const { clock, options, limits = [] } = this.setup;
+    const { finished, ready } = this;
+    const elapsedMs = clock.nowMs() - finished.sinceMs;
+    if (elapsedMs >= soonMs) {
+      finished.previous = elapsedMs < soonMs * 2 ? finished.current : 0;
+      finished.current = 0;
+      finished.sinceMs += elapsedMs;
+    }
+    const free = limits.reduce((count, { burst }) => Math.min(count, burst), options.concurrency - this.running);
+    return (ready.size > 0 ? -ready.size : free) + Math.max(finished.current, finished.previous);
+  }
+
+  /** Schedules an event to run as soon as possible, but no earlier than `afterMs` from now. */
   enter(event: TrackedEvent, afterMs: number): void {
-    if (this.state !== 'open' && !this.ackedOnArrival) this.enterClosed(event);
-    else if (this.lanes === undefined) this.begin(event, afterMs);
-    else this.lanes.arrive(event, afterMs);
+    if (!this.mayStart()) this.enterClosed(event);
+    else if (this.lanes !== undefined) this.lanes.arrive(event, afterMs);
+    // Hot path: an event that has just arrived has its whole ack wait, so the clock is not read.
+    else if (afterMs === 0 && this.ready.size === 0 && this.hasFreeSlot() && this.takeLimits(event)) this.start(event);
+    else this.enqueue(event, afterMs);
   }
 
   /** The decoded payload. With lanes it was already decoded on arrival. */
@@ -74,31 +95,30 @@ export class Scheduler {
     return this.lanes === undefined ? this.setup.decode(event.message) : this.lanes.getData(event);
   }
 
-  /** Starts a delivery after a delay, during which it does not occupy a concurrency slot. */
-  private hold(event: TrackedEvent, forMs: number): void {
-    event.wait('held');
-    const cancel = this.setup.clock.after(forMs, () => {
-      this.held.delete(event);
-      event.wait('queued');
-      this.waiting.push(event);
-      this.startWaiting();
-    });
-    this.held.set(event, cancel);
-  }
-
-  /** Frees the slot of a finished run, and its lane unless the delivery is held for a retry. */
+  /** Frees the slot of a finished run, and its lane unless the event is held for a retry. */
   ended(event: TrackedEvent, retryInMs?: number): void {
     this.running -= 1;
+    this.finished.current += 1;
     this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
     // A `handlerError` listener may have stopped the pipeline.
     if (retryInMs !== undefined && this.isOpen()) this.hold(event, retryInMs);
     else this.leave(event);
-    if (event.failure !== undefined) this.setup.onFailureLeft?.();
-    this.startWaiting();
+    this.releaseLimits(event);
+    this.startReady();
     this.idle.check();
   }
 
-  /** A delivery was acked. */
+  /** Idempotent. A run may call it before it ends. */
+  releaseLimits(event: TrackedEvent): void {
+    if (this.holdingLimits.size === 0 || !this.holdingLimits.delete(event)) return;
+    for (const limit of this.setup.limits ?? []) limit.release?.();
+  }
+
+  onAvailable(): void {
+    this.startReady();
+  }
+
+  /** An event was acked. */
   settled(event: TrackedEvent): void {
     if (!event.isHere) this.lanes?.remove(event);
   }
@@ -106,16 +126,7 @@ export class Scheduler {
   /** An event's ack wait has restarted. */
   renewed(event: TrackedEvent): void {
     this.lanes?.renewed(event);
-  }
-
-  /** Whether enough ack wait is left to start. Otherwise another process may run the event concurrently. */
-  private isInTime(event: TrackedEvent): boolean {
-    // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be
-    // lost soon.
-    const isPinned = event.message.release !== undefined;
-    return (
-      event.ackWaitLeftMs(this.setup.clock.nowMs()) > (isPinned ? this.setup.options.ackWaitMs * pinnedReserveRatio : 0)
-    );
+    if (event === this.ready.peek()) this.startReady();
   }
 
   /**
@@ -128,12 +139,12 @@ export class Scheduler {
 
   resume(): void {
     if (this.state !== 'paused') return;
+    const kept = this.mayStart() ? [] : this.table.listHere().filter(({ state }) => state === 'queued');
     this.state = 'open';
-    if (this.ackedOnArrival) return;
-    for (const event of this.table.listHere()) {
-      if (event.state !== 'queued') continue;
-      if (this.isInTime(event)) this.enter(event, 0);
-      else this.expire(event);
+    for (const event of kept) {
+      if (event.ackWaitLeftMs(this.setup.clock.nowMs()) <= 0) this.expire(event);
+      else if (this.lanes === undefined && this.isOpen()) this.enqueue(event, 0);
+      else this.enter(event, 0);
     }
   }
 
@@ -147,8 +158,8 @@ export class Scheduler {
     const isReleased = ({ state, source }: TrackedEvent): boolean => state !== 'running' && source.kind === 'delivered';
     // Newest first, so that removing one does not start its successor.
     const released = this.table.listHere().filter(isReleased).sort(byTime).reverse();
-    this.waiting = new Fifo(this.waiting.toArray().filter((event) => !isReleased(event)));
     const naks = [...(this.lanes?.listAwaited() ?? []), ...released].sort(byTime).map(({ message }) => message);
+    this.ready = new Fifo(this.ready.toArray().filter((event) => !isReleased(event)));
     for (const event of released) {
       this.leave(event);
       this.lanes?.remove(event);
@@ -162,52 +173,93 @@ export class Scheduler {
     while (this.isBusy()) await this.idle.wait();
   }
 
+  private mayStart(): boolean {
+    return this.state === 'open' || this.setup.options.ackMode === 'onDelivery';
+  }
+
   private isBusy(): boolean {
-    return this.running > 0 || (!this.isOpen() && this.ackedOnArrival && this.table.listHere().length > 0);
+    return this.running > 0 || (!this.isOpen() && this.mayStart() && this.table.listHere().length > 0);
   }
 
   private close(state: 'paused' | 'stopped'): void {
     this.state = state;
-    if (this.ackedOnArrival) return;
-    this.waiting = new Fifo();
-    this.setup.quota?.cancel(this);
+    if (this.mayStart()) return;
+    this.ready = new Fifo();
+    this.takenCount = 0;
+    for (const limit of this.setup.limits ?? []) limit.cancel(this);
     this.lanes?.clear();
     for (const event of this.table.listHere()) if (event.state !== 'running') this.enterClosed(event);
   }
 
-  /** During a pause, a parked or replayed event waits for `resume()`, unless it is held by a timer. */
+  /** During a pause, a parked or replayed event waits for `resume()`, unless it is held for a retry. */
   private enterClosed(event: TrackedEvent): void {
-    const stays = this.state === 'paused' && event.source.kind !== 'delivered' && event.state === 'queued';
-    if (!stays) this.leave(event);
+    if (this.state === 'paused' && event.source.kind !== 'delivered' && event.state === 'queued')
+      this.cancelTimer(event);
+    else this.leave(event);
   }
 
-  private begin(event: TrackedEvent, afterMs: number): void {
+  private enqueue(event: TrackedEvent, afterMs: number): void {
     if (afterMs > 0) this.hold(event, afterMs);
-    else if (this.waiting.size === 0 && this.hasFreeSlot() && this.takePoint()) this.start(event);
-    else this.waiting.push(event);
+    else {
+      event.wait('queued');
+      this.ready.push(event);
+      this.startReady();
+    }
   }
 
-  private startWaiting(): void {
+  private hold(event: TrackedEvent, forMs: number): void {
+    event.wait('held');
+    this.startTimer(event, forMs, () => this.enqueue(event, 0));
+  }
+
+  /** The only place where waiting events start. It calls handlers and listeners, so it comes last in each change. */
+  private startReady(): void {
     // A synchronous handler re-enters from the loop below, which continues anyway.
     if (this.isStarting) return;
     this.isStarting = true;
-    for (let next = this.nextToStart(); next !== undefined; next = this.nextToStart()) {
-      const isInTime = this.isInTime(next);
-      if (isInTime && !this.takePoint()) break;
-      this.waiting.take();
-      if (isInTime) this.start(next);
-      else this.expire(next);
-    }
+    while (this.mayStart() && this.ready.size > 0 && this.hasFreeSlot() && this.takeFirst());
     this.isStarting = false;
+    // A point of a rate limit that was saved would exceed the rate later.
+    if (this.ready.size === 0) this.takenCount = 0;
+    this.setup.onDemand?.();
   }
 
-  private nextToStart(): TrackedEvent | undefined {
-    const isOver = this.state !== 'open' && !this.ackedOnArrival;
-    return isOver || this.waiting.size === 0 || !this.hasFreeSlot() ? undefined : this.waiting.peek();
+  /** Starts or drops the first ready event. Returns false if it has to wait. */
+  private takeFirst(): boolean {
+    const event = this.ready.peek() as TrackedEvent;
+    const nowMs = this.setup.clock.nowMs();
+    // The handler of an earlier delivery may have acked it by now.
+    const isAcked = event.isSettled() && event.source.kind === 'delivered';
+    const starts = !isAcked && this.ackWaits.leavesTimeToStart(event, nowMs);
+    if (starts ? !this.takeLimits(event) : !isAcked && this.waitForRedelivery(event, nowMs)) return false;
+    this.ready.take();
+    this.cancelTimer(event);
+    if (starts) {
+      this.ackWaits.restart(event, nowMs);
+      this.start(event);
+    } else if (isAcked) this.leave(event);
+    else this.expire(event);
+    return true;
   }
 
-  private takePoint(): boolean {
-    return this.setup.quota?.tryTake(this) ?? true;
+  /** With one slot, later events must not overtake an event that the server is about to redeliver here. */
+  private waitForRedelivery(event: TrackedEvent, nowMs: number): boolean {
+    const { options } = this.setup;
+    const leftMs = event.ackWaitLeftMs(nowMs) + redeliveryDelayMs;
+    if (leftMs <= 0 || options.concurrency > 1 || this.lanes !== undefined || !isSharedGroup(options)) return false;
+    if (!this.timers.has(event)) this.startTimer(event, leftMs, () => this.startReady());
+    return true;
+  }
+
+  /** Keeps what it has taken while it waits for a later limit. */
+  private takeLimits(event: TrackedEvent): boolean {
+    const { limits } = this.setup;
+    if (limits === undefined || !this.host.runsHandler(event)) return true;
+    for (; this.takenCount < limits.length; this.takenCount += 1)
+      if (limits[this.takenCount]?.tryTake(this) === false) return false;
+    this.takenCount = 0;
+    this.holdingLimits.add(event);
+    return true;
   }
 
   /** If only the burst limit is in the way, it is raised in the next turn of the event loop. */
@@ -219,7 +271,7 @@ export class Scheduler {
     setImmediate(() => {
       this.isNextBurstScheduled = false;
       this.burstLimit = this.running + maxBurst;
-      this.startWaiting();
+      this.startReady();
     });
     return false;
   }
@@ -230,21 +282,36 @@ export class Scheduler {
     this.host.run(event);
   }
 
-  /** The ack wait has expired, so the server redelivers the event, here or to another member. */
+  /** The server redelivers the event, here or to another member. */
   private expire(event: TrackedEvent): void {
-    this.host.onExpired(event.message);
+    const { message } = event;
     this.leave(event);
+    this.host.onExpired(message);
   }
 
-  /** Removes a delivery that is settled or left for redelivery. */
+  /** Ends the delivery of an event that is settled or left at its source. */
   private leave(event: TrackedEvent): void {
+    const { lanes } = this;
     event.leave();
-    if (this.held.size > 0) this.held.get(event)?.();
-    this.held.delete(event);
+    this.cancelTimer(event);
     this.table.update(event);
-    this.lanes?.left(event);
-    if (event.state !== 'done' && this.lanes?.has(event) !== true) event.dropPayload();
     event.source.left?.(event.isSettled());
+    if (lanes?.has(event) !== true) event.dropPayload();
+    lanes?.left(event);
+  }
+
+  private startTimer(event: TrackedEvent, ms: number, callback: () => void): void {
+    const cancel = this.setup.clock.after(ms, () => {
+      this.timers.delete(event);
+      callback();
+    });
+    this.timers.set(event, cancel);
+  }
+
+  private cancelTimer(event: TrackedEvent): void {
+    if (this.timers.size === 0) return;
+    this.timers.get(event)?.();
+    this.timers.delete(event);
   }
 }
 
@@ -254,16 +321,19 @@ export class Scheduler {
  */
 const maxBurst = 64;
 
-/**
- * With `singleActive`, no event starts in this last fraction of its ack wait, so that its handler has time to finish.
- */
-const pinnedReserveRatio = 1 / 3;
+/** An instance fetches the events for about this long in advance. */
+const soonMs = 1_000;
+
+/** How long after the end of the ack wait a redelivery may take to arrive. */
+const redeliveryDelayMs = 500;
 
 interface SchedulerHost {
   /** Decodes an event to find its lane. */
   readonly decode: (message: DriverMessage) => unknown;
+  /** False for an event that is only dead-lettered, and so needs nothing from the limits. */
+  readonly runsHandler: (event: TrackedEvent) => boolean;
   /** Runs the handler. `ended()` is called when it has ended, which may be before this returns. */
   readonly run: (event: TrackedEvent) => void;
-  /** Called when an event is dropped because its ack wait has expired. */
+  /** Called when an event is dropped because too little of its ack wait is left. */
   readonly onExpired: (message: DriverMessage) => void;
 }

@@ -27,6 +27,8 @@ export interface PendingMessage {
   readonly message: DriverMessage;
   /** When the server may give it to another process, by the delivery clock. */
   readonly ackDeadlineMs: number;
+  /** Call it when the server has restarted the ack wait. */
+  extended(fromMs: number): void;
 }
 
 export const delivered: Source = { kind: 'delivered' };

@@ -73,7 +73,7 @@ export class StallDetector {
     const { service, pattern, handlerName: handler, options, clock } = this.setup;
     const { maxDeliveries, deadLetter } = options;
     const common = { service, pattern, handler, maxDeliveries, canDeadLetter: deadLetter !== undefined };
-    const hanging = this.findHangingRuns();
+    const hanging = this.findStalledRuns();
     const isHanging = new Set(hanging.map(({ event }) => event));
     const stall = this.scheduler.isOpen() ? this.findFailingStall(windowSize) : undefined;
     const nowMs = clock.nowMs();
@@ -95,8 +95,14 @@ export class StallDetector {
     return [...hanging.map(describeHanging), ...failed.map(describeFailed)];
   }
 
+  /** An operator can still give up a long run that is no stall. */
+  private findStalledRuns(): HangingRun[] {
+    const isOwnCode = ({ run }: HangingRun): boolean => run !== undefined && run.waitsFor === undefined;
+    return this.findHangingRuns().filter((hanging) => this.setup.allowsLongRuns !== true || !isOwnCode(hanging));
+  }
+
   private findHangingStall(): HandlerStall | undefined {
-    const [longest, ...others] = this.findHangingRuns();
+    const [longest, ...others] = this.findStalledRuns();
     if (longest === undefined) return undefined;
     const { message, pending, failure } = longest.event;
     const waitsFor = longest.run === undefined ? 'its deserializer or contract' : longest.run.waitsFor;

@@ -9,6 +9,7 @@ import type { PendingMessage, Source } from './sources.js';
 export class TrackedEvent implements PendingMessage {
   private current: EventState = 'queued';
   private settled: boolean;
+  private ackWaitFromMs: number;
   private runCount = 0;
   private renewalCount = 0;
   private runsBefore = Infinity;
@@ -24,6 +25,7 @@ export class TrackedEvent implements PendingMessage {
     private readonly owner: EventOwner,
   ) {
     this.settled = from.kind === 'ackedOnArrival';
+    this.ackWaitFromMs = latestAtMs;
   }
 
   get state(): EventState {
@@ -49,7 +51,7 @@ export class TrackedEvent implements PendingMessage {
   }
 
   get ackDeadlineMs(): number {
-    return this.latestAtMs + this.owner.ackWaitMs;
+    return this.ackWaitFromMs + this.owner.ackWaitMs;
   }
 
   /** The message that the server would redeliver. A parked event has none. */
@@ -112,25 +114,24 @@ export class TrackedEvent implements PendingMessage {
     this.current = 'queued';
     this.latest = message;
     this.from = source;
-    this.latestAtMs = nowMs;
+    this.latestAtMs = this.ackWaitFromMs = nowMs;
     this.runCount = 0;
     this.runsBefore = Infinity;
-    this.renewalCount = this.lastFailure?.renewals ?? 0;
   }
 
   /** The message has arrived again while the event is here. */
   renew(message: DriverMessage, nowMs: number): void {
     if (this.current === 'queued') this.discount();
     this.latest = message;
-    this.latestAtMs = nowMs;
+    this.latestAtMs = this.ackWaitFromMs = nowMs;
     if (this.settled) message.ack();
     this.owner.onRenewed(this);
   }
 
   /** The server has restarted the ack wait at this time. */
   extended(fromMs: number): void {
-    if (fromMs <= this.latestAtMs) return;
-    this.latestAtMs = fromMs;
+    if (fromMs <= this.ackWaitFromMs) return;
+    this.ackWaitFromMs = fromMs;
     this.owner.onRenewed(this);
   }
 
@@ -168,12 +169,14 @@ export class TrackedEvent implements PendingMessage {
 
   /** Ends its delivery. */
   leave(): void {
+    if (this.runCount === 0) this.discount();
     if (this.settled) this.current = 'done';
     else this.current = this.returnedAtMs === undefined ? 'awaitingRedelivery' : 'awaitingAck';
   }
 
   /** Thousands of events may be away for days, and a message keeps its whole network buffer in memory. */
   dropPayload(): void {
+    if (this.isHere || this.settled) return;
     const { subject, sequence, timestampNs, redelivered, redeliveryCount } = this.latest;
     this.latest = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount };
   }
@@ -220,7 +223,6 @@ export interface Failure {
   readonly atMs: number;
   /** Failed deliveries by the count of this process or of the server. */
   readonly deliveries: number;
-  renewals: number;
   /** The wait that the handler asked for. Unit: milliseconds. */
   readonly deferMs: number | undefined;
   /** The earliest time for the next run, unless the server keeps the delay. */

@@ -24,6 +24,9 @@ export interface Driver {
    */
   readonly ordersAcksBySubject?: boolean;
 
+  /** True if the app has asked it to extend the ack wait of all events. */
+  readonly extendsAckWait?: boolean;
+
   /** Maps subjects to streams, if one stream can store several subjects. Without it, each subject is ordered on its own. */
   readonly streamRouter?: StreamRouter;
 
@@ -250,6 +253,8 @@ export interface DriverSubscriptionRequest {
   readonly singleActive?: boolean;
   /** Gives its messages `extend()`, whatever the driver's options. STAN cannot, and ignores it. */
   readonly extendAckWait?: boolean;
+  /** How many more events the handler can start soon. JetStream requests no more than that; STAN cannot, and ignores it. */
+  demand?(): number;
   /** Called when another member becomes the active one. Events that have not started here must be released. */
   onPinLost?(): void;
   /** False: the client acks on arrival, before the handler has run. */
@@ -302,6 +307,10 @@ export interface DriverMessage {
    * `extendAckWait`; the pipeline then calls it three times per ack wait.
    */
   extend?(): Promise<boolean>;
+  /** Restarts the ack wait without waiting for a reply, and returns whether that was sent. Omitted for STAN. */
+  restartAckWait?(): boolean;
+  /** Stops counting the unacked event towards `maxInFlight`. Omitted for STAN, where the server counts. */
+  freeSlot?(): void;
   /** Naks the event so that another member gets it at once. Present only with `singleActive`. */
   release?(): boolean;
   /**
@@ -317,6 +326,8 @@ export interface DriverSubscription {
   readonly hasEvents?: boolean | undefined;
   /** Whether its consumer is paused on the server; `undefined` if the broker has no such pauses. */
   readonly isPausedOnServer?: boolean;
+  /** Requests more events if `demand()` has grown. */
+  pull?(): void;
   /**
    * Permanently stops requesting events, so that the other members get them; events in transit still arrive, and acks
    * still work. Omitted if the broker cannot do that.

@@ -7,10 +7,13 @@ import { InboxGate } from './inbox-gate.js';
 import { ParkedEvents } from './parked-events.js';
 import { ParkedSweeper } from './parked-sweeper.js';
 import { RunCount } from './run-count.js';
+import { TransactionSlots } from './transaction-slots.js';
 import { VersionGate } from './version-gate.js';
 
 /** The gates of one server's handlers, from `start()` to `stop()`. */
 export class Gates {
+  /** The limit for the pipelines of these handlers. */
+  readonly slots: TransactionSlots;
   private readonly early: EarlyEvents;
   private readonly parked: ParkedEvents;
   private readonly sweeper: ParkedSweeper;
@@ -21,6 +24,7 @@ export class Gates {
     handlers: readonly GatedHandler[],
     onStoreFailure: (error: unknown) => void,
   ) {
+    this.slots = new TransactionSlots(setup.store);
     this.early = new EarlyEvents(setup.clock);
     this.parked = new ParkedEvents(setup, handlers, onStoreFailure);
     this.sweeper = new ParkedSweeper(setup, this.parked, collectGapWarnMs(handlers), onStoreFailure);
@@ -72,7 +76,7 @@ export class Gates {
         return outcome;
       } catch (error) {
         if (!isStoreUnavailable(error)) {
-          if (isFirst && source.kind === 'delivered') void runs?.firstFailed(message);
+          if (isFirst && source.kind === 'delivered' && !delivery.signal.aborted) void runs?.firstFailed(message);
           throw error;
         }
         this.recordOutage(error.message, handler);
@@ -112,6 +116,7 @@ export class Gates {
       const { signal } = delivery;
       signal.throwIfAborted();
       delivery.waitsFor = undefined;
+      this.slots.serve();
       try {
         await new Promise<void>((resolve, reject) => {
           const running = handler.run(data, delivery, transaction);

@@ -111,6 +111,7 @@ export class VersionGate {
       const outcome = await this.apply(entity, data, delivery);
       if (outcome !== 'early') return outcome;
       const leftMs = this.stopped ? 0 : parkAtMs - clock.nowMs();
+      if (leftMs > 0 || isRefused) delivery.releaseConnection?.();
       if (leftMs > 0) {
         await this.early.untilApplied(entity, Math.min(leftMs, pollMs));
       } else if (isRefused) {

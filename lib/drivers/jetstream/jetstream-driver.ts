@@ -164,6 +164,10 @@ export class JetStreamDriver implements Driver {
     });
   }
 
+  get extendsAckWait(): boolean {
+    return this.jetstream.extendAckWait;
+  }
+
   isReady(): boolean {
     return this.isUp;
   }

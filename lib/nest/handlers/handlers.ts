@@ -106,6 +106,8 @@ export interface SubscribableHandler {
   readonly hasDurableReplays: boolean;
   /** False if `startAt` is a default. */
   readonly hasOwnStartAt: boolean;
+  /** False if `maxInFlight` is the default, which is only an upper limit. */
+  readonly hasOwnMaxInFlight: boolean;
   /**
    * The client id, if `queueGroup: false` alone has left it the service's durable in a pod with a stable name. Its records
    * in the event store, and dead letters of earlier releases, may have this name instead of `service`.
@@ -172,6 +174,7 @@ function toSubscribable(
     hasStableService,
     hasDurableReplays: hasStableService && !isBroadcastInPod,
     hasOwnStartAt,
+    hasOwnMaxInFlight: (handler.options.maxInFlight ?? server.subscription.maxInFlight) !== undefined,
     podName: hasImpliedPodDurable ? clientId : undefined,
     subject,
     callback,

@@ -28,6 +28,7 @@ import type { SubscribableHandler } from './handlers.js';
  */
 export class ReplayInbox {
   readonly isReplay = true;
+  readonly hasOwnMaxInFlight = true;
   readonly subject: string;
   readonly name: string;
   readonly service: string;

@@ -5,6 +5,7 @@ import { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import { Quota } from '../../core/delivery/quota.js';
+import { redeliveryTimeoutMs } from '../../core/delivery/tracked-event.js';
 import type { DriverMessage } from '../../core/driver/driver.js';
 import { describeError } from '../../core/errors/describe.js';
 import { deadLetterCommand } from '../../core/errors/shell-command.js';
@@ -80,9 +81,12 @@ export class HandlerFactory {
       const observed = observe(handler);
       const gatedHandler = gated.get(handler);
       const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
+      const slots = gate === undefined ? undefined : this.gates?.slots;
+      const limits = [this.quotas.get(handler.options.rateLimit), slots].filter((limit) => limit !== undefined);
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
-        quota: this.quotas.get(handler.options.rateLimit),
+        limits: limits.length === 0 ? undefined : limits,
+        allowsLongRuns: this.context.driver.extendsAckWait,
         decode: createDecode(handler, decoder),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
       };
@@ -219,10 +223,10 @@ export class HandlerFactory {
       this.problems.clear(key);
     } catch (error) {
       const reason = describeError(error).message;
-      this.problems.report(
-        key,
-        `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`,
-      );
+      const text = `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`;
+      // The problem expires, since another instance may get the redelivery and store the dead letter.
+      const ackWaitMs = Math.max(...[...this.handlers.keys()].map(({ options }) => options.ackWaitMs));
+      this.problems.report(key, text, redeliveryTimeoutMs(ackWaitMs));
       throw error;
     }
   }

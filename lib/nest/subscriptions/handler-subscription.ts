@@ -6,6 +6,7 @@ import type { HandlerStall } from '../../core/delivery/stall-detector.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { FailingEvent } from '../../core/failing-events.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { isSharedGroup } from '../../core/options/single-slot.js';
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
 import { describeStall } from '../../core/problems.js';
 import { Mutex } from '../../core/synchronization.js';
@@ -23,8 +24,12 @@ export class HandlerSubscription {
   readonly pipeline: DeliveryPipeline;
   private readonly request: DriverSubscriptionRequest;
   private readonly extraWindow: ExtraWindow;
+  /** Whether it leaves the events that it cannot start soon to the other instances. */
+  private readonly fetchesOnDemand: boolean;
   private readonly changes = new Mutex();
   private lastChange: Promise<void> = Promise.resolve();
+  /** Set while a pause waits for running handlers. It resolves when the callers of `setPaused()` stop waiting. */
+  private draining: { readonly released: Promise<void>; release(): void } | undefined;
   private open: DriverSubscription | undefined;
   private hasBeenOpen = false;
   /** The target state; undefined before the first call of `setPaused()`. */
@@ -40,10 +45,16 @@ export class HandlerSubscription {
     setup: DeliveryPipelineSetup,
     private readonly context: ServerContext,
   ) {
-    const { queueGroup, singleActive, maxInFlight } = subscribed.options;
+    const { options, hasOwnMaxInFlight } = subscribed;
     // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
-    const canWiden = queueGroup !== undefined && singleActive !== true && maxInFlight > 1;
-    const pipeline = new DeliveryPipeline({ ...setup, ...(canWiden && { onFailureLeft: () => this.widen() }) });
+    const canWiden = options.sparesOutages === true && isSharedGroup(options) && options.maxInFlight > 1;
+    const canQueue = options.concurrency < options.maxInFlight || setup.limits !== undefined;
+    this.fetchesOnDemand = canQueue && !hasOwnMaxInFlight && isSharedGroup(options);
+    const pipeline = new DeliveryPipeline({
+      ...setup,
+      ...(canWiden && { onFailureLeft: () => this.widen() }),
+      ...(this.fetchesOnDemand && { onDemand: () => this.open?.pull?.() }),
+    });
     this.subject = subscribed.subject;
     this.pipeline = pipeline;
     this.request = this.createRequest();
@@ -89,11 +100,17 @@ export class HandlerSubscription {
   /**
    * Subscribes or pauses. Resolves once the state is reached; changes are applied in order. Rejects if the server rejects
    * the subscription, and the next call retries.
+   *
+   * The caller may be one of the handlers that a pause waits for. So it stops waiting for them when the pause ends, or
+   * after the ack wait or `drainTimeoutMs`, whichever is longer; the change then completes in the background.
    */
   setPaused(isPaused: boolean): Promise<void> {
     if (isPaused !== this.isPaused || this.failure !== undefined) {
       this.isPaused = isPaused;
-      this.lastChange = this.changes.run(() => (isPaused ? this.unsubscribe() : this.subscribe()));
+      if (!isPaused) this.draining?.release();
+      else if (this.pipeline.runningCount() > 0) this.startDraining();
+      const change = this.changes.run(() => (isPaused ? this.unsubscribe() : this.subscribe()));
+      this.lastChange = this.draining === undefined ? change : Promise.race([change, this.draining.released]);
     }
     return this.lastChange;
   }
@@ -150,12 +167,27 @@ export class HandlerSubscription {
     const startAt = this.hasBeenOpen ? this.pipeline.resumeAt(false) : this.request.startAt;
     this.pipeline.resume();
     try {
-      this.open = await this.context.driver.subscribe({ ...this.request, startAt }, this.accept);
+      const demand = this.fetchesOnDemand && { demand: () => this.pipeline.demand() };
+      this.open = await this.context.driver.subscribe({ ...this.request, ...demand, startAt }, this.accept);
     } catch (error) {
       this.failure = error;
       throw error;
     }
     this.hasBeenOpen = true;
+    this.open.pull?.();
+  }
+
+  private startDraining(): void {
+    let release: () => void = () => undefined;
+    const draining = { released: new Promise<void>((resolve) => (release = resolve)), release };
+    this.draining = draining;
+    const limitMs = Math.max(this.subscribed.options.ackWaitMs, this.context.options.drainTimeoutMs);
+    const timer = systemClock.startTimer(limitMs, release);
+    timer.unref();
+    void this.pipeline.whenIdle().then(() => {
+      timer.cancel();
+      if (this.draining === draining) this.draining = undefined;
+    });
   }
 
   private async unsubscribe(): Promise<void> {
@@ -241,6 +273,7 @@ export interface Subscribed {
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
   readonly extendsAckWait: boolean;
+  readonly hasOwnMaxInFlight: boolean;
   /** True for a replay inbox, which only forwards dead letters to handlers. */
   readonly isReplay?: boolean;
 }

@@ -294,9 +294,10 @@ export class Subscriptions {
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     if (!hasTimedOut) return;
-    events.log.warn(new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount()).message);
-    // The providers are destroyed next. A handler that fails for that reason must not make a dead letter of its event.
+    const timeout = new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount());
+    events.log.warn(timeout.message);
     this.publisher.close();
+    for (const { pipeline } of subscriptions) pipeline.abortRuns(timeout);
   }
 }
 

@@ -27,6 +27,7 @@ import { PostgresParked } from './parked.js';
 import { MigrationSqlOptions, PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { getCells } from './rows.js';
 import { getServiceRecords } from './service-records.js';
+import { getMaxTransactions } from './spare-connection.js';
 import { createPostgresAdmin } from './store-admin.js';
 import { StoreSql } from './store-sql.js';
 import { Tables } from './tables.js';
@@ -110,6 +111,10 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     const result = await this.sql.runTracked((tx) => work((used = tx)));
     this.commitListeners.notify(used);
     return result;
+  }
+
+  override maxTransactions(): number {
+    return getMaxTransactions(this.sql.background.poolGetter);
   }
 
   /** The shortest of the configured timeouts. */

@@ -13,7 +13,14 @@ export class SpareConnection {
   private readonly learnedLimit = pLimit(defaultPoolSize);
   private running = 0;
 
-  constructor(private readonly getPool: () => ConnectionPool | undefined) {}
+  constructor(private readonly getPool: () => ConnectionPool | undefined) {
+    spares.set(getPool, this);
+  }
+
+  get limit(): number {
+    const pool = this.getPool();
+    return (pool === undefined ? this.learnedLimit : getLimit(pool)).concurrency;
+  }
 
   /** @param begin - runs its argument in a new transaction */
   run<Tx, T>(begin: (work: (tx: Tx) => Promise<T>) => Promise<T>, work: (tx: Tx) => Promise<T>): Promise<T> {
@@ -35,6 +42,11 @@ export class SpareConnection {
   }
 }
 
+/** How many transactions the adapter with this pool runs at once. A custom adapter has no known limit. */
+export function getMaxTransactions(getPool: object): number {
+  return spares.get(getPool)?.limit ?? Infinity;
+}
+
 /** Lets the transaction that `begin` starts go straight to the pool. */
 export function withoutQueueing<T>(begin: () => Promise<T>): Promise<T> {
   return isInside.run(true, begin);
@@ -53,5 +65,7 @@ const defaultPoolSize = 10;
 
 /** Several stores may share a pool. */
 const limits = new WeakMap<object, LimitFunction>();
+
+const spares = new WeakMap<object, SpareConnection>();
 
 const isInside = new AsyncLocalStorage<true>();

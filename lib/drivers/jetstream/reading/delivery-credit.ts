@@ -1,19 +1,24 @@
 import type { Clock } from '../../../core/clock.js';
+import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 
 /**
  * Calculates how many more messages one member may request: `maxInFlight`, minus the unacked and the already requested
- * ones. A message whose ack wait has expired does not count, since the server redelivers it.
+ * ones, and no more than its handler can start soon. A message whose ack wait has expired does not count, and is requested
+ * again whatever the demand, since the handler may be waiting for its redelivery.
  */
 export class DeliveryCredit {
   /** The unacked messages in order of arrival, and some settled ones that were not removed yet. */
   private held: JetStreamMessage[] = [];
   private openCount = 0;
+  /** Those of the open messages that count towards `maxInFlight`. */
+  private slotCount = 0;
   private requestedCount = 0;
+  private expiredCount = 0;
   private cancelSweep: (() => void) | undefined;
 
   constructor(
-    private readonly maxInFlight: number,
+    private readonly request: Pick<DriverSubscriptionRequest, 'maxInFlight' | 'demand'>,
     private readonly ackWaitMs: number,
     private readonly clock: Clock,
     /** Called when an expired ack wait frees a slot. */
@@ -39,13 +44,17 @@ export class DeliveryCredit {
    * since a request per ack would double the cost.
    */
   available(): number {
-    const room = this.maxInFlight - this.openCount - this.requestedCount;
-    if (room <= 0 || (this.requestedCount > 0 && room * 4 < this.maxInFlight)) return 0;
-    return room;
+    const { request, requestedCount } = this;
+    const free = request.maxInFlight - this.slotCount - requestedCount;
+    if (free <= 0) return 0;
+    const demand = Math.min(request.demand?.() ?? Infinity, request.maxInFlight);
+    const room = Math.min(free, Math.max(demand - requestedCount, this.expiredCount));
+    return requestedCount > 0 && room * 4 < demand ? 0 : room;
   }
 
   requested(count: number): void {
     this.requestedCount += count;
+    this.expiredCount = Math.max(0, this.expiredCount - count);
   }
 
   /** This many requested messages will not come. */
@@ -61,14 +70,21 @@ export class DeliveryCredit {
   arrived(message: JetStreamMessage): void {
     if (this.requestedCount > 0) this.requestedCount -= 1;
     this.openCount += 1;
+    this.slotCount += 1;
     this.held.push(message);
-    if (this.held.length > this.maxInFlight * 2 + 64) this.held = this.held.filter(({ isOpen }) => isOpen);
+    if (this.held.length > this.openCount * 2 + 64) this.held = this.held.filter(({ isOpen }) => isOpen);
     if (this.cancelSweep === undefined) this.watch(message);
   }
 
   settled(message: JetStreamMessage): void {
     message.isOpen = false;
     this.openCount -= 1;
+    this.freeSlot(message);
+  }
+
+  freeSlot(message: JetStreamMessage): void {
+    if (message.holdsSlot) this.slotCount -= 1;
+    message.holdsSlot = false;
   }
 
   listUnacked(): JetStreamMessage[] {
@@ -93,8 +109,10 @@ export class DeliveryCredit {
     let oldest: JetStreamMessage | undefined;
     for (const message of this.held) {
       if (!message.isOpen) continue;
-      if (message.arrivedAtMs <= overAtMs) this.settled(message);
-      else if (oldest === undefined || message.arrivedAtMs < oldest.arrivedAtMs) oldest = message;
+      if (message.arrivedAtMs <= overAtMs) {
+        this.settled(message);
+        this.expiredCount += 1;
+      } else if (oldest === undefined || message.arrivedAtMs < oldest.arrivedAtMs) oldest = message;
     }
     this.held = this.held.filter(({ isOpen }) => isOpen);
     if (oldest !== undefined) this.watch(oldest);

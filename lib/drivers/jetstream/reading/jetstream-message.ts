@@ -15,6 +15,9 @@ export interface MessageOrigin {
   respond(message: JetStreamMessage, text: Uint8Array): boolean;
   /** Restarts the ack wait of a delivery; resolves with whether the server confirmed it. Never rejects. */
   extend(message: JetStreamMessage): Promise<boolean>;
+  /** Like `extend()`, but returns only whether it was sent. */
+  sendInProgress(message: JetStreamMessage): boolean;
+  freeSlot(message: JetStreamMessage): void;
   /** Holds a delivery and has it redelivered after `ms`; returns false if the subscription has ended. Never throws. */
   defer(message: PinnedMessage, ms: number): boolean;
   /** Whether this member is pinned, and the event may be pending on the server without being here. Never rejects. */
@@ -32,6 +35,8 @@ export const nakText = Buffer.from('-NAK');
 export class JetStreamMessage implements DriverMessage {
   /** True until it is settled or its ack wait has expired. */
   isOpen = true;
+  /** Whether it counts towards `maxInFlight`. */
+  holdsSlot = true;
   /** The subscription's subject, or the event's own for a wildcard subscription. */
   subject: string;
   readonly sequence: number;
@@ -96,6 +101,16 @@ export class JetStreamMessage implements DriverMessage {
 
   ack(): boolean {
     return this.origin.ack(this);
+  }
+
+  restartAckWait(): boolean {
+    const isSent = this.origin.sendInProgress(this);
+    if (isSent) this.arrivedAtMs = this.origin.nowMs();
+    return isSent;
+  }
+
+  freeSlot(): void {
+    this.origin.freeSlot(this);
   }
 
   isWantedAgain(): boolean {

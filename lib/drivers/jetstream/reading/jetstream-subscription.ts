@@ -357,11 +357,23 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return isSent;
   }
 
-  extend({ reply }: JetStreamMessage): Promise<boolean> {
-    // An extension is never buffered: by the time it is sent, another member may have the event.
-    if (this.isDraining || !this.host.isReady() || !this.send(reply, inProgressText)) return Promise.resolve(false);
-    this.extending ??= this.confirmExtensions(reply);
+  extend(message: JetStreamMessage): Promise<boolean> {
+    if (!this.sendInProgress(message)) return Promise.resolve(false);
+    this.extending ??= this.confirmExtensions(message.reply);
     return this.extending;
+  }
+
+  sendInProgress({ reply }: JetStreamMessage): boolean {
+    // It is never buffered: by the time it is sent, another member may have the event.
+    return !this.isDraining && this.host.isReady() && this.send(reply, inProgressText);
+  }
+
+  freeSlot(message: JetStreamMessage): void {
+    this.requests.freeSlot(message);
+  }
+
+  pull(): void {
+    this.requests.pull();
   }
 
   defer(message: PinnedMessage, ms: number): boolean {

@@ -91,7 +91,7 @@ export class PullRequests {
   constructor(
     private readonly request: Pick<
       DriverSubscriptionRequest,
-      'subject' | 'maxInFlight' | 'ackWaitMs' | 'queueGroup' | 'singleActive'
+      'subject' | 'maxInFlight' | 'ackWaitMs' | 'queueGroup' | 'singleActive' | 'demand'
     >,
     private readonly inboxName: string,
     private readonly host: RequestHost,
@@ -100,7 +100,7 @@ export class PullRequests {
     // A test's virtual clock is never late, and a test expects the redelivery after exactly one ack wait.
     const needsMargin = isSingleSlotMember(request) && host.clock === systemClock;
     const slotTimeoutMs = request.ackWaitMs + (needsMargin ? redeliveryMarginMs : 0);
-    this.credit = new DeliveryCredit(request.maxInFlight, slotTimeoutMs, host.clock, () => this.pull());
+    this.credit = new DeliveryCredit(request, slotTimeoutMs, host.clock, () => this.pull());
   }
 
   isOpen(): boolean {
@@ -174,6 +174,11 @@ export class PullRequests {
   settled(message: JetStreamMessage): void {
     if (!message.isOpen) return;
     this.credit.settled(message);
+    this.pull();
+  }
+
+  freeSlot(message: JetStreamMessage): void {
+    this.credit.freeSlot(message);
     this.pull();
   }
 
@@ -290,7 +295,7 @@ export class PullRequests {
     });
   }
 
-  private pull(): void {
+  pull(): void {
     if (this.cancelPause !== undefined) return;
     const batch = this.nextBatchSize();
     if (batch > 0) this.sendPull(batch, pullExpiresMs);

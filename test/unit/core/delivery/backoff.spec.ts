@@ -57,7 +57,7 @@ describe('a handler with backoffMs', () => {
 
   it('gives a replayed dead letter one delivery', async () => {
     const { handler } = createHandler({ backoffMs });
-    handler.pipeline.take(makeMessage(1), { ackWaitLeftMs: () => Infinity, left: () => undefined });
+    handler.pipeline.take(makeMessage(1), { kind: 'replayed' });
     expect(handler.lastRun().delivery.isLastAttempt()).toBe(true);
     await handler.lastRun().fail(new LaterFailure(5));
     expect(handler.deadLetters).toHaveLength(1);
@@ -144,8 +144,8 @@ describe('isLastAttempt()', () => {
     const outcomes: unknown[] = [];
     for (const redeliveryCount of [0, 1]) {
       const { handler } = createHandler({ backoffMs, retry: { attempts: 3 } });
-      const pendingMessage = makeMessage(7, { redeliveryCount });
-      handler.pipeline.take(makeMessage(1), { pendingMessage, ackWaitLeftMs: () => Infinity, left: () => undefined });
+      const carrier = { message: makeMessage(7, { redeliveryCount }), ackDeadlineMs: Infinity };
+      handler.pipeline.take(makeMessage(1), { kind: 'replayed', carrier });
       const isLast = handler.lastRun().delivery.isLastAttempt();
       handler.pipeline.stop();
       await handler.lastRun().fail(new Error('planned failure'));

@@ -1,73 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { DeliveryQueue } from '../../../../lib/core/delivery/scheduler.js';
-import { Delivery } from '../../../../lib/core/delivery/delivery.js';
 import { settled } from '../../../support/fake-clock.js';
 import { makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
-
-const createDelivery = (sequence: number): Delivery => new Delivery(makeMessage(sequence), 0, () => undefined);
-
-function createQueue(...sequences: number[]): DeliveryQueue {
-  const queue = new DeliveryQueue();
-  for (const sequence of sequences) queue.push(createDelivery(sequence));
-  return queue;
-}
-
-function takeAll(queue: DeliveryQueue): number[] {
-  const taken: number[] = [];
-  for (let next = queue.take(); next !== undefined; next = queue.take()) taken.push(next.message.sequence);
-  return taken;
-}
-
-describe('the queue of deliveries waiting for a slot', () => {
-  it('is first in, first out, also with interleaved adds and removals', () => {
-    const queue = createQueue(1, 2, 3);
-    expect(queue.take()?.message.sequence).toBe(1);
-    queue.push(createDelivery(4));
-    expect(takeAll(queue)).toEqual([2, 3, 4]);
-    queue.push(createDelivery(5));
-    queue.push(createDelivery(6));
-    expect(takeAll(queue)).toEqual([5, 6]);
-  });
-
-  it('reports its size', () => {
-    const queue = createQueue();
-    const counts = () => [queue.count(), queue.isEmpty()];
-    expect(counts()).toEqual([0, true]);
-    expect(queue.take()).toBeUndefined();
-    expect(counts()).toEqual([0, true]);
-    queue.push(createDelivery(1));
-    queue.push(createDelivery(2));
-    expect(counts()).toEqual([2, false]);
-    queue.take();
-    expect(counts()).toEqual([1, false]);
-    queue.take();
-    expect(counts()).toEqual([0, true]);
-  });
-
-  it('is emptied by clear, and can be reused', () => {
-    const queue = createQueue(1, 2, 3);
-    queue.clear();
-    expect(queue.count()).toBe(0);
-    queue.push(createDelivery(4));
-    expect(takeAll(queue)).toEqual([4]);
-  });
-
-  it('accepts a delivery again after it was taken or cleared', () => {
-    const [one, two] = [createDelivery(1), createDelivery(2)];
-    const queue = new DeliveryQueue();
-    queue.push(one);
-    queue.push(two);
-    expect(queue.take()).toBe(one);
-    queue.push(one);
-    expect(takeAll(queue)).toEqual([2, 1]);
-    queue.push(one);
-    queue.push(two);
-    queue.clear();
-    queue.push(one);
-    expect(takeAll(queue)).toEqual([1]);
-  });
-});
 
 describe('many events in one socket read', () => {
   function acceptAtOnce(options) {
