@@ -18,7 +18,7 @@ export const slow = {
     'core/{encoded-data,released-formats}',
     'core/cron/cron-schedule',
     'core/outbox/relay',
-    'core/payload/{headers,long-strings}',
+    'core/payload/headers',
     'core/publishing/publish-ledger.property',
     'dashboard/',
     'drivers/jetstream/delayed/',

@@ -9,7 +9,6 @@ import type { EncodedData } from '../encoded-data.js';
 import { decodeHeaders, isHeaderName } from './headers.js';
 import { findLosses, recordLosses, findUnserializablePath } from './json-limits.js';
 import type { Loss } from './json-limits.js';
-import { stringifyLong } from './long-strings.js';
 
 /**
  * Encodes data to bytes. Synchronous without a custom serializer, so a caller that checks {@link isPromise} allocates
@@ -182,12 +181,6 @@ const bom = 0xfeff;
 /** The character that a decoder substitutes for invalid UTF-8. */
 const replacement = '\uFFFD';
 
-/** JSON of this length may contain a long string, and so may that of the next event. */
-const longJson = 512;
-let lastLength = 0;
-/** From Node 24 on `JSON.stringify` copies long plain strings itself, faster than {@link stringifyLong}. */
-const escapesSlowly = Number.parseInt(process.versions.v8, 10) < 13;
-
 /** Returns `undefined` for unserializable values, which TypeScript's declaration omits. */
 const toJson: (data: unknown) => string | undefined = JSON.stringify;
 
@@ -201,7 +194,7 @@ export function encodeJson(data: unknown, warnOnce?: WarnOnce, subject = ''): En
   let text: string | undefined;
   let losses: readonly Loss[] = noLosses;
   try {
-    text = (escapesSlowly && lastLength >= longJson ? stringifyLong(data) : undefined) ?? toJson(data);
+    text = toJson(data);
     // Few events contain `{}`, so walking those is cheap overall.
     if (text?.includes('{}')) losses = findLosses(data);
   } catch (error) {
@@ -209,7 +202,6 @@ export function encodeJson(data: unknown, warnOnce?: WarnOnce, subject = ''): En
   }
   if (text === undefined)
     throw new SerializationFailedError(`it is ${data === undefined ? 'undefined' : `a ${typeof data}`}`);
-  lastLength = text.length;
   if (warnOnce !== undefined && typeof data === 'object' && data !== null && data.constructor !== Object)
     checkWrapper(subject, data, warnOnce);
   if (losses.length === 0) return encodeText(text);

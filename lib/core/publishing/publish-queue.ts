@@ -1,4 +1,3 @@
-import { retainShape } from '../kept-shapes.js';
 import type { Clock, ClockTimer } from '../clock.js';
 import type { PublishSchedule } from '../driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../errors/connection.js';
@@ -149,8 +148,6 @@ export class PublishEntry {
     this.headerText = '';
   }
 }
-
-retainShape(new PublishEntry('', emptyPayload, 0, { settle: () => undefined }, ''));
 
 /**
  * Expires the entries of a queue at their deadlines. One timer is enough, since the deadlines are in the queue's order.

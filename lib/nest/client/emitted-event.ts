@@ -2,7 +2,6 @@ import { AsyncResource } from 'node:async_hooks';
 import { AsyncSubject, Subscriber } from 'rxjs';
 import type { Observer, Subscription } from 'rxjs';
 
-import { retainShape } from '../../core/kept-shapes.js';
 import type { PublishReceipt } from '../../core/options/publish.js';
 import type { EmitOutcome } from '../../core/publishing/publisher.js';
 
@@ -60,11 +59,6 @@ export class EmittedEvent extends AsyncSubject<PublishReceipt> {
   }
 }
 
-// The subscriber makes V8 retain the shapes of rxjs's classes too.
-const exampleEvent = new EmittedEvent(() => undefined);
-exampleEvent.subscribe();
-retainShape(exampleEvent);
-
 function toObserver(
   observerOrNext: PartialObserver | ((receipt: PublishReceipt) => void) | null | undefined,
   error: ((error: unknown) => void) | null | undefined,
@@ -99,5 +93,3 @@ export class PromisedOutcome implements EmitOutcome {
     this.resolve(error === undefined ? (receipt as PublishReceipt) : Promise.reject(error));
   }
 }
-
-retainShape(new PromisedOutcome(() => undefined));
