@@ -3,7 +3,6 @@ import { isObservable, lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import { setImmediate } from '../core/clock.js';
-import { tryInspect } from '../core/delivery/classify-failure.js';
 import { BatchRerunError } from '../core/errors/delivery.js';
 import { ignoreRejection } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
@@ -12,8 +11,7 @@ import type { BatchFailure, InboxRecord } from '../core/inbox/batch-inbox.js';
 import type { BatchRun } from '../core/inbox/batch-run.js';
 import { BatchSlots } from '../core/inbox/batch-slots.js';
 import { getMessageId } from '../core/inbox/gated-handler.js';
-import { isPlainData } from '../core/inbox/plain-data.js';
-import { findRollback, InstanceSnapshot } from '../core/inbox/rolled-back-instances.js';
+import { findRollback, InstanceSnapshot, watchItem } from '../core/inbox/rolled-back-instances.js';
 import { checkForRoundedKey } from '../core/inbox/rounded-keys.js';
 import { resolveBatchOptions } from '../core/options/batch.js';
 import type { ResolvedBatchOptions, StanBatchOptions } from '../core/options/batch.js';
@@ -56,8 +54,8 @@ export class StanBatch<Item, Tx = unknown> {
    * @throws InvalidOptionError (STAN_INVALID_OPTION): rejects with it if the handler has `inbox` or `version` itself, if
    * `inbox` is set and the server has no `store`, if one run of the handler adds the same inbox id twice, or if the item is
    * or contains a class instance that a failed write has changed
-   * @throws BatchRerunError (STAN_BATCH_RERUN): rejects with it if the item is not plain data and would have to be written
-   * again. The handler then runs again, which counts as no failure
+   * @throws BatchRerunError (STAN_BATCH_RERUN): rejects with it if a failed write may have spoiled the item, such as an
+   * ORM entity. The handler then runs again, which counts as no failure
    */
   add(item: Item, context: StanContext): Promise<void> {
     const added = new Promise<void>((resolve, reject) => {
@@ -72,7 +70,7 @@ export class StanBatch<Item, Tx = unknown> {
         // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what the write threw, unchanged
         reject(error);
       };
-      const entry = { item, run, record, maxSize, wasWritten: false, resolve, reject: fail };
+      const entry = { item, run, record, maxSize, resolve, reject: fail };
       if (run !== undefined) run.delivery.waitsFor = 'the write of its batch';
       (maxSize === Infinity ? this.queue : this.retries).push(entry);
       this.schedule();
@@ -180,7 +178,7 @@ export class StanBatch<Item, Tx = unknown> {
         needsFreshItems = true;
         throw stale.run.createRerunError();
       }
-      for (const entry of selected) entry.wasWritten = true;
+      for (const entry of selected) entry.isSpoiled ??= watchItem(entry.item);
       try {
         const items = selected.map(({ item }) => item);
         snapshot.add(items);
@@ -227,8 +225,8 @@ interface Entry<Item> {
   readonly record: InboxRecord | undefined;
   /** The size of the largest write that may contain it. Halved by each failure. */
   maxSize: number;
-  /** Whether the item has been passed to a write. */
-  wasWritten: boolean;
+  /** Set once the item has been passed to a write. */
+  isSpoiled?: () => boolean;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -239,8 +237,8 @@ interface WriteFailure extends BatchFailure {
 }
 
 /** After a rollback, a mongoose document or a MikroORM entity believes that it is saved, and a second write skips it. */
-function isStale({ item, run, wasWritten }: Entry<unknown>): boolean {
-  return wasWritten && run !== undefined && tryInspect(() => isPlainData(item)) !== true;
+function isStale({ run, isSpoiled }: Entry<unknown>): boolean {
+  return run !== undefined && isSpoiled?.() === true;
 }
 
 /** A rerun, a redelivery or another event may take the same entity from a cache. */

@@ -150,6 +150,20 @@ contract('StanBatch', (t) => {
     expect(service.errors).toMatchObject([rejection, rejection]);
   });
 
+  it('runs the handlers of good events once if a failed write leaves their class instances unchanged', async () => {
+    const subject = await publish(upTo(10));
+    const batch = new StanBatch((items: Entity[]) => rejectSeven(items.map(({ value }) => value)));
+    const [all, runs] = [latch(), [] as number[]];
+    const handle: Handle = async (value: number, context) => {
+      if (runs.push(value) === 10) all.open();
+      await all.promise;
+      await batch.add(new Entity(value), context);
+    };
+    const service = await start(subject, handle, { maxDeliveries: 1, deadLetter: { subject: fresh('dead') } });
+    await eventually(() => service.handled.length === 9 && service.deadLettered.length === 1);
+    expect(sorted(runs.filter((value) => value !== 7))).toEqual(upTo(10).filter((value) => value !== 7));
+  });
+
   it('keeps accepting a shared instance that a failed write has only read', async () => {
     const subject = await publish(upTo(10));
     const stored: number[] = [];

@@ -7,14 +7,14 @@ import type { ProblemRegistry } from '../problems.js';
 import type { InboxRecord, InboxTarget } from './batch-inbox.js';
 
 /**
- * One run of a handler, as the batches that it adds to see it. If a write fails, an item that is not plain data cannot be
+ * One run of a handler, as the batches that it adds to see it. If a write fails, an item that it has spoiled cannot be
  * written again, so the handler runs again to create a fresh one. That happens within the same delivery and attempt,
  * whatever the handler or its filters make of the rejected `add()`.
  */
 export class BatchRun {
   /** The inbox ids that this run has added. */
   readonly records: InboxRecord[] = [];
-  /** Items that are not plain data and whose write has failed, with its error. */
+  /** Items that a failed write has spoiled, with its error. */
   readonly staleItems = new Map<unknown, unknown>();
   /** By batch, the size of the largest write that may contain this run's items. */
   private readonly maxSizes: Map<object, number>;

@@ -1,14 +1,9 @@
 import { types } from 'node:util';
 
 /**
- * Whether a value consists only of primitives, arrays, object literals, dates, bytes, maps and sets. Anything else may hold
- * hidden state, as an ORM entity that believes it is saved.
+ * The parts of a value that are not plain data: class instances, proxies, functions and objects with accessors. They may hold
+ * hidden state, as an ORM entity that believes it is saved. Dates, bytes, maps and sets are plain data.
  */
-export function isPlainData(root: unknown): boolean {
-  return findInstances(root).length === 0;
-}
-
-/** The parts of a value that are not plain data: class instances, proxies, functions and objects with accessors. */
 export function findInstances(root: unknown): object[] {
   const instances: object[] = [];
   // A set visits what is added during the loop, and each value once, so cycles and depth are no problem.
@@ -32,7 +27,7 @@ export function findInstances(root: unknown): object[] {
 }
 
 /** By the length of the prototype chain, since Jest runs tests in a realm with its own `Object` and `Array`. */
-function hasPlainPrototype(value: object): boolean {
+export function hasPlainPrototype(value: object): boolean {
   let depth = 0;
   for (let link = Reflect.getPrototypeOf(value); link !== null; link = Reflect.getPrototypeOf(link)) depth += 1;
   return depth <= (Array.isArray(value) || types.isMap(value) || types.isSet(value) ? 2 : 1);

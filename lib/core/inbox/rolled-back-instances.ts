@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import { types } from 'node:util';
 
 import { tryInspect } from '../delivery/classify-failure.js';
-import { findInstances } from './plain-data.js';
+import { findInstances, hasPlainPrototype } from './plain-data.js';
 
 /**
  * Finds the class instances that a failed write has changed, such as an entity that now believes it is saved. A handler may
@@ -22,8 +22,7 @@ export class InstanceSnapshot {
 
   markRolledBack(cause: unknown): void {
     for (const [instance, before = []] of this.states) {
-      const after = readState(instance) ?? [];
-      if (before.length === after.length && before.every((value, index) => Object.is(value, after[index]))) continue;
+      if (isSame(before, readState(instance) ?? [])) continue;
       rolledBack.set(instance, { cause });
       hasRolledBack = true;
     }
@@ -35,6 +34,41 @@ export function findRollback(item: unknown): ErrorOptions | undefined {
   if (!hasRolledBack) return undefined;
   const found = tryInspect(() => findInstances(item))?.find((instance) => rolledBack.has(instance));
   return found === undefined ? undefined : rolledBack.get(found);
+}
+
+/**
+ * Call it before the item's first write. Returns a check whether the item cannot be written again: a class instance in it has changed
+ * since, or its state cannot be compared.
+ */
+export function watchItem(item: unknown): () => boolean {
+  const instances = tryInspect(() => findInstances(item));
+  if (instances?.length === 0) return () => false;
+  // What is not plain data despite its prototype has accessors.
+  if (instances === undefined || instances.some((found) => typeof found === 'function' || hasPlainPrototype(found)))
+    return () => true;
+  const before = tryInspect(() => readDeepState(instances));
+  return () => before === undefined || !isSame(before, tryInspect(() => readDeepState(instances)) ?? []);
+}
+
+/** All values that the instances reach. Undefined if there are too many, or an ORM entity or a proxy is among them. */
+function readDeepState(instances: readonly object[]): unknown[] | undefined {
+  const state: unknown[] = [];
+  const objects = new Set(instances);
+  for (const object of objects) {
+    if (types.isProxy(object) || isOrmEntity(object) || state.length > maxStateSize) return undefined;
+    for (const value of readProperties(object)) {
+      state.push(value);
+      if (typeof value === 'object' && value !== null) objects.add(value);
+    }
+  }
+  return state;
+}
+
+/** An instance may lead to a whole service. */
+const maxStateSize = 10_000;
+
+function isSame(before: readonly unknown[], after: readonly unknown[]): boolean {
+  return before.length === after.length && before.every((value, index) => Object.is(value, after[index]));
 }
 
 /** Shared by all batches, since an entity may go to several. */

@@ -1,6 +1,6 @@
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import { isPlainData } from '../../../../lib/core/inbox/plain-data.js';
+import { findInstances } from '../../../../lib/core/inbox/plain-data.js';
 
 class Entity {
   id = 1;
@@ -17,7 +17,7 @@ it.each<[string, unknown]>([
   ['a cycle', cycle],
   ['deep nesting', JSON.parse(`${'['.repeat(20_000)}${']'.repeat(20_000)}`)],
 ])('accepts %s', (_name, value) => {
-  expect(isPlainData(value)).toBe(true);
+  expect(findInstances(value)).toEqual([]);
 });
 
 it.each<[string, unknown]>([
@@ -30,5 +30,5 @@ it.each<[string, unknown]>([
   ['a function', { save: () => undefined }],
   ['a getter', Object.defineProperty({}, 'id', { get: () => 1 })],
 ])('rejects %s', (_name, value) => {
-  expect(isPlainData(value)).toBe(false);
+  expect(findInstances(value)).toHaveLength(1);
 });
