@@ -98,8 +98,8 @@ export class EventContract<
   }
 
   /** @internal */
-  toWire(subject: string, data: unknown): unknown {
-    return this.rules.toWire(subject, data);
+  toWire(subject: string, data: unknown, onPending?: (wire: unknown) => void): unknown {
+    return this.rules.toWire(subject, data, onPending);
   }
 
   /** @internal */

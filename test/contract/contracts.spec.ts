@@ -64,6 +64,16 @@ contract('typed events', (t) => {
     await eventually(() => expect(reported).toMatchObject([{ code: 'STAN_INVALID_PAYLOAD' }]));
   });
 
+  it('publishes the data as it was at the call, although the caller changes it afterwards', async () => {
+    const subject = fresh('orders');
+    const client = await t.client({ contract: defineEvents({ [subject]: order }) });
+    const seen = new Recorder<{ price: number }>();
+    await t.app({ controllers: [listenerFor(subject, {}, (data, context) => seen.add(data, context))] });
+    const reused = { id: '1', price: 0 };
+    await Promise.all([1, 2].map((price) => client.emitAsync(subject, Object.assign(reused, { price }))));
+    await eventually(() => expect(seen.data.map(({ price }) => price)).toEqual([1, 2]));
+  });
+
   it('preserves event order with asynchronous schemas', async () => {
     const subject = fresh('orders');
     const slow = order.refine(async ({ price }) => {

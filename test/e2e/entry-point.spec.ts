@@ -62,7 +62,7 @@ describe('an app bundled into one file, without node_modules', () => {
     class TicketCreated {}
     IsString()(TicketCreated.prototype, 'id');
     const events = defineEvents({ 'ticket:created': TicketCreated });
-    console.log(events.toWire('ticket:created', { id: 'a' }).id);
+    events.read('ticket:created', { id: 'a' }).then(({ id }) => console.log(id));
 
     class AppModule {}
     Module({ imports: [StanDashboardModule.forRoot({ auth: 'none' })] })(AppModule);

@@ -79,5 +79,5 @@ export interface StanPublishContract<TEvents extends Record<string, any> = any> 
    * Validates a payload, and returns the value to serialize.
    * @internal
    */
-  toWire(subject: string, data: unknown): unknown;
+  toWire(subject: string, data: unknown, onPending?: (wire: unknown) => void): unknown;
 }

@@ -2,8 +2,7 @@ import type { ValidationError, ValidatorOptions } from 'class-validator';
 
 import { InvalidOptionError } from '../errors/options.js';
 import type { PayloadIssue } from '../errors/publish.js';
-import { isStackOverflow } from '../errors/validator-errors.js';
-import { detectPromises, guardPromises, prepareConstraints } from './async-constraints.js';
+import { guardPromises } from './async-constraints.js';
 import classPackages from './class-packages.cjs';
 import { isPromise } from './codec.js';
 import { TypeOnlyPayload, boundIssues } from './schemas.js';
@@ -26,7 +25,7 @@ const schemaExpected =
  */
 export function toChecker(schema: PayloadSchema, option: string): PayloadChecker {
   if (isStandardSchema(schema))
-    return isZod4Schema(schema) ? (value) => checkZod(schema, value) : (value) => checkStandard(schema, value);
+    return isZodSchema(schema) ? (value) => checkZod(schema, value) : (value) => checkStandard(schema, value);
   if (schema instanceof TypeOnlyPayload) return (value) => ({ value });
   if (isClass(schema)) return dtoChecker(schema, option);
   throw new InvalidOptionError(option, schemaExpected, schema, { owner: 'defineEvents' });
@@ -39,8 +38,9 @@ export function isStandardSchema(schema: unknown): schema is StandardSchema {
   return typeof standard === 'object' && standard !== null && 'validate' in standard;
 }
 
+/** Unlike that of a function, the `prototype` of a class is read-only. */
 export function isClass(value: unknown): value is PayloadClass {
-  return typeof value === 'function' && /^class\b/.test(Function.prototype.toString.call(value));
+  return typeof value === 'function' && Object.getOwnPropertyDescriptor(value, 'prototype')?.writable === false;
 }
 
 function checkStandard(schema: StandardSchema, value: unknown): CheckResult | Promise<CheckResult> {
@@ -49,51 +49,20 @@ function checkStandard(schema: StandardSchema, value: unknown): CheckResult | Pr
   return isPromise(result) ? Promise.resolve(result).then(toResult) : toResult(result);
 }
 
-/**
- * zod's public methods are either always asynchronous, or try synchronously first and abandon the promise of a
- * refinement, whose rejection ends the process. `run`, which they all call, returns a promise only if there is one.
- */
-function checkZod(schema: StandardSchema & Zod4Schema, value: unknown): CheckResult | Promise<CheckResult> {
-  let result: ZodRun | Promise<ZodRun>;
-  try {
-    result = schema._zod.run({ value, issues: [] }, {});
-  } catch (thrown) {
-    // `validate` uses zod's compiled parser, which may need less stack.
-    if (isStackOverflow(thrown)) return checkStandard(schema, value);
-    return Promise.resolve(schema.safeParseAsync(value)).then(({ data, error }) =>
-      toResult(error === undefined ? { value: data } : { issues: error.issues }),
-    );
-  }
-  return isPromise(result) ? Promise.resolve(result).then((run) => zodResult(schema, run)) : zodResult(schema, result);
+/** zod's Standard Schema entry point tries synchronously first, and abandons a refinement's promise, whose rejection ends the process. */
+async function checkZod(schema: ZodSchema, value: unknown): Promise<CheckResult> {
+  const { data, error } = await schema.safeParseAsync(value);
+  return toResult(error === undefined ? { value: data } : { issues: error.issues });
 }
 
-/**
- * The issues of a run have no messages yet, so a copy of the schema reports them. Validating again could give another
- * result, since a preprocessor may have changed the value.
- */
-function zodResult(schema: Zod4Schema, run: ZodRun): CheckResult | Promise<CheckResult> {
-  if (run.issues.length === 0) return { value: run.value };
-  const reporter = schema.clone();
-  reporter._zod.run = () => run;
-  return checkStandard(reporter, undefined);
-}
-
-interface Zod4Schema {
-  readonly _zod: { run: (input: ZodRun, context: object) => ZodRun | Promise<ZodRun> };
-  clone(): StandardSchema & Zod4Schema;
+interface ZodSchema {
   safeParseAsync(
     value: unknown,
   ): Promise<{ readonly data?: unknown; readonly error?: { readonly issues: readonly StandardIssue[] } }>;
 }
 
-interface ZodRun {
-  readonly value: unknown;
-  readonly issues: readonly unknown[];
-}
-
-function isZod4Schema(schema: StandardSchema): schema is StandardSchema & Zod4Schema {
-  const { _zod: internals } = schema as { readonly _zod?: { run?: unknown; version?: { major?: number } } };
-  return internals?.version?.major === 4 && typeof internals.run === 'function' && 'safeParseAsync' in schema;
+function isZodSchema(schema: StandardSchema): schema is StandardSchema & ZodSchema {
+  return schema['~standard'].vendor === 'zod' && 'safeParseAsync' in schema;
 }
 
 function toResult(result: StandardResult<unknown>): CheckResult {
@@ -114,9 +83,7 @@ const owner = 'defineEvents';
  * @throws InvalidOptionError if the class has no decorators, or class-validator or class-transformer is not installed
  */
 export function dtoChecker(type: PayloadClass, option: string): PayloadChecker {
-  const { getMetadataStorage, validate, validateSync } = classPackages.classValidator(
-    notInstalled('class-validator', option),
-  );
+  const { getMetadataStorage, validate } = classPackages.classValidator(notInstalled('class-validator', option));
   const storage = getMetadataStorage();
   const metadata = storage.getTargetValidationMetadatas(type, '', false, false);
   if (metadata.length === 0)
@@ -127,17 +94,14 @@ export function dtoChecker(type: PayloadClass, option: string): PayloadChecker {
       { owner },
     );
   const transformer = classPackages.classTransformer(notInstalled('class-transformer', option));
-  let { isAsync } = prepareConstraints(storage, type);
   return (value) => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
     const instance = transformer.plainToInstance(type, value) as object;
-    if (!isAsync) {
-      const { result, hasPromise } = detectPromises(() => validateSync(instance, validatorOptions));
-      if (!hasPromise) return dtoResult(instance, result);
-      isAsync = true;
-    }
-    return guardPromises(() => validate(instance, validatorOptions)).then((errors) => dtoResult(instance, errors));
+    // `validateSync()` takes a validator's promise for success, and users rarely declare such a validator as `async`.
+    return guardPromises(storage, () => validate(instance, validatorOptions)).then((errors) =>
+      dtoResult(instance, errors),
+    );
   };
 }
 

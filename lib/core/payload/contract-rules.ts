@@ -58,16 +58,20 @@ export class ContractRules {
 
   /**
    * Validates outgoing data and adds the version field from version 2 on.
+   * @param onPending - if the schema is asynchronous, gets the result at once, before it is known to be valid
    * @throws InvalidPayloadError, SubjectNotInContractError; rejects with them if the schema is asynchronous
    */
-  toWire(subject: string, data: unknown): unknown {
+  toWire(subject: string, data: unknown, onPending?: (wire: unknown) => void): unknown {
     const { checkers } = this.getRules(subject);
     const version = checkers.length;
     this.assertVersionable(subject, version, data);
-    return after(run(checkers, version, data), (result) => {
+    const wire = version === 1 ? data : { ...(data as object), [this.versionField]: version };
+    const checked = run(checkers, version, data);
+    if (checked instanceof Promise) onPending?.(wire);
+    return after(checked, (result) => {
       if (result.issues !== undefined)
         throw new InvalidPayloadError({ subject, direction: 'publish', version, ...result });
-      return version === 1 ? data : { ...(data as object), [this.versionField]: version };
+      return wire;
     });
   }
 

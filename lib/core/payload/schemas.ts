@@ -150,7 +150,7 @@ export interface StandardIssue {
 export type CheckResult =
   { readonly value: unknown; readonly issues?: undefined } | { readonly issues: readonly PayloadIssue[] };
 
-/** Validates one payload. Returns a promise only for asynchronous schemas. */
+/** Validates one payload. */
 export type PayloadChecker = (value: unknown) => CheckResult | Promise<CheckResult>;
 
 const maxIssues = 20;

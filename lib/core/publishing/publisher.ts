@@ -146,9 +146,14 @@ export class Publisher {
   private encode(subject: string, data: unknown, metadata: unknown): EncodedData | Promise<EncodedData> {
     const { encoder, options } = this.setup;
     if (options.contract === undefined) return encoder.encode(subject, data, metadata);
-    const checked = options.contract.toWire(subject, data);
+    let early: Promise<EncodedData> | undefined;
+    // The caller may change its data while the schema is still validating it.
+    const checked = options.contract.toWire(subject, data, (pending) => {
+      early = new Promise((resolve) => resolve(encoder.encode(subject, pending, metadata)));
+      early.catch(() => undefined);
+    });
     if (!(checked instanceof Promise)) return encoder.encode(subject, checked, metadata);
-    return checked.then((valid: unknown) => encoder.encode(subject, valid, metadata));
+    return checked.then((valid: unknown) => early ?? encoder.encode(subject, valid, metadata));
   }
 
   private dispatch(

@@ -207,7 +207,7 @@ describe('a generated AsyncAPI document', () => {
     const events = defineEvents({ 'ticket.created': firstVersion(schema).next(schema, (old) => old) });
     const { components } = await describeApp(moduleWith(events));
     const check = new Ajv({ strict: false }).compile({ components, $ref: '#/components/schemas/ticket.created.v2' });
-    const published: unknown = events.toWire('ticket.created', { id: 'a' });
+    const published: unknown = await events.toWire('ticket.created', { id: 'a' });
     expect([published, check(published)]).toEqual([{ id: 'a', schemaVersion: 2 }, true]);
     expect(check({ id: 'a', schemaVersion: 3 })).toBe(false);
   });
@@ -433,7 +433,7 @@ describe('changes between two documents', () => {
     const { schemas } = document.components;
     const [first, second] = ['ticket.created.v1', 'ticket.created.v2'].map((name) => schemas[name]);
     const valid = (schema: unknown, event: object) => new Ajv({ strict: false }).validate(schema as object, event);
-    const published = two.toWire('ticket:created', { id: 'a' });
+    const published = await two.toWire('ticket:created', { id: 'a' });
     expect([valid(first, published), valid(second, published)]).toEqual([false, true]);
     expect([valid(first, { id: 'a' }), valid(second, { id: 'a' })]).toEqual([true, false]);
     const bare = { type: 'object', properties: { id: { type: 'string' } }, required: ['id'] };

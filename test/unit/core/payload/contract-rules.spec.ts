@@ -2,6 +2,7 @@ import 'reflect-metadata';
 import { type as ark } from 'arktype';
 import { Type } from 'class-transformer';
 import {
+  getMetadataStorage,
   IsInt,
   IsNumber,
   IsOptional,
@@ -124,19 +125,6 @@ describe('a contract', () => {
     expect(await getIssues(defineEvents({ x: Checked }).check('x', { id: '1' }))).toEqual(['id']);
   });
 
-  it('stays synchronous if a validate that is an instance property returns no promise', () => {
-    @ValidatorConstraint()
-    class AlwaysValid {
-      readonly validate = () => true;
-    }
-    class Checked {
-      @Validate(AlwaysValid)
-      readonly id!: string;
-    }
-    const data = { id: '1' };
-    expect(defineEvents({ x: Checked }).toWire('x', data)).toBe(data);
-  });
-
   it('does not modify a validator class, and reports its message', async () => {
     @ValidatorConstraint()
     class NeverValid {
@@ -213,7 +201,7 @@ describe('a contract', () => {
     it('waits for its promise, also if earlier results were synchronous', async () => {
       const { contract } = defineOrder((id) => id === 'cached' || Promise.resolve(id === 'stored'));
       const cached = { customer: { id: 'cached' } };
-      expect(contract.toWire('order', cached)).toBe(cached);
+      expect(await contract.toWire('order', cached)).toBe(cached);
       expect(await getIssues(contract.check('order', { customer: { id: 'unknown' } }))).toEqual(['customer.id']);
       expect(await contract.read('order', { customer: { id: 'stored' } })).toEqual({ customer: { id: 'stored' } });
     });
@@ -280,10 +268,17 @@ describe('a contract', () => {
     expect(await contract.read('order', { price: 5 })).toEqual({ price: 500 });
   });
 
-  it('stays synchronous after a synchronous zod refinement has thrown', async () => {
+  it('accepts a valid payload after a synchronous zod refinement has thrown', async () => {
     const contract = defineEvents({ order: z.string().refine((text) => JSON.parse(text) === 1) });
     await expect(contract.check('order', '{')).rejects.toThrow('the schema itself failed');
-    expect(contract.toWire('order', '1')).toBe('1');
+    expect(await contract.toWire('order', '1')).toBe('1');
+  });
+
+  it("leaves class-validator's storage as it was", async () => {
+    const before = Object.keys(getMetadataStorage());
+    await defineEvents({ ticket: TicketDto }).check('ticket', { id: '1', price: 2 });
+    expect(Object.keys(getMetadataStorage())).toEqual(before);
+    expect(before).not.toContain('getTargetValidatorConstraints');
   });
 
   it('awaits a schema result that is a promise from another realm, as in Jest', async () => {
@@ -293,10 +288,10 @@ describe('a contract', () => {
     expect(await getIssues(defineEvents({ x: schema }).check('x', {}))).toEqual(['id']);
   });
 
-  it("sends the caller's data unchanged, and adds the version only from version 2", () => {
+  it("sends the caller's data unchanged, and adds the version only from version 2", async () => {
     const contract = defineEvents({ x: z.object({ at: z.string().transform((text) => new Date(text)) }) });
     const given = { at: '2026-01-01', more: 1 };
-    expect(contract.toWire('x', given)).toBe(given);
+    expect(await contract.toWire('x', given)).toBe(given);
 
     const two = defineEvents({ x: firstVersion(payload<object>()).next(payload<object>(), (old) => old) });
     const data = Object.freeze({ id: 1 });
