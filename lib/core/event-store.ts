@@ -113,7 +113,10 @@ export abstract class StanEventStore<Tx = unknown> {
   /** Makes the parked events of an entity due at once; returns how many there are. */
   abstract retryParked(tx: Tx, entity: Omit<EntityVersion, 'version'>): Promise<number>;
 
-  /** Deletes some or all ids recorded before `handledBefore`, and returns how many. Called until none is left. */
+  /**
+   * Deletes some or all ids recorded before `handledBefore`, and returns how many. Called until none is left. A store that shares
+   * its tables leaves the ids of services with a longer `retentionMs`.
+   */
   abstract prune(handledBefore: number): Promise<number>;
 
   /**

@@ -4,7 +4,7 @@ export interface MongoSession {
   /** The driver creates a new object for each transaction. */
   readonly transaction?: unknown;
   readonly loadBalanced?: boolean;
-  emit(event: 'ended', session: MongoSession): unknown;
+  readonly id?: unknown;
   startTransaction(options: object): void;
   inTransaction(): boolean;
   commitTransaction(): Promise<unknown>;

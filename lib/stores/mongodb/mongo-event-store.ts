@@ -12,6 +12,7 @@ import type {
   TransactionLimit,
   VersionedEntity,
 } from '../../core/event-store.js';
+import { InboxRetention, retentionConsumer } from '../../core/inbox/retention.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
@@ -37,6 +38,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   private readonly options: Required<MongoEventStoreOptions>;
   private readonly transactions: Transactions<Session>;
   private readonly commitListeners = new CommitListeners();
+  private readonly retention = new InboxRetention(this);
   private preparing: Promise<void> | undefined;
 
   /**
@@ -122,16 +124,16 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
   override async hasRecords(consumer: string, stream?: string): Promise<boolean> {
     const records = await this.collection(stream === undefined ? 'inbox' : 'versions', pollTimeoutMs);
-    // Documents compare field by field, so a prefix of `_id` is a range of its index.
     const range =
       stream === undefined
-        ? { $gt: { consumer }, $lt: { consumer: `${consumer}\u0001` } }
+        ? toInboxRange(consumer)
         : { $gt: { consumer, stream }, $lt: { consumer, stream: `${stream}\u0001` } };
     return (await records.findOne({ _id: range })) !== null;
   }
 
   private async insertInboxId(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
     const inbox = await this.collection('inbox');
+    this.retention.consumers.add(consumer);
     const _id = { consumer, id: messageId };
     const by = this.transactions.getMark(session);
     if (!(await insertIfMissing(inbox, { _id }, { handledAt: Math.round(now), by }, session))) return false;
@@ -149,6 +151,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     now: number,
   ): Promise<string[]> {
     const inbox = await this.collection('inbox');
+    this.retention.consumers.add(consumer);
     const toFilter = (ids: readonly string[]) => ({ _id: { $in: ids.map((id) => ({ consumer, id })) } });
     // Read first, since inserting a duplicate key would abort the transaction.
     const found = await inbox.find(toFilter(messageIds), { session, projection: { _id: 1 } }).toArray();
@@ -334,7 +337,20 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
   override async prune(handledBefore: number): Promise<number> {
     const inbox = await this.collection('inbox', pollTimeoutMs);
-    const filter = { handledAt: { $lt: handledBefore } };
+    const announcement = this.retention.getAnnouncement(Date.now());
+    if (announcement !== undefined) {
+      const _id = { consumer: retentionConsumer, id: announcement };
+      const update = { $setOnInsert: { handledAt: Date.now() } };
+      await inbox.updateOne({ _id }, update, { upsert: true });
+    }
+    const announced = await inbox.find({ _id: toInboxRange(retentionConsumer) }).toArray();
+    const ids = announced.map(({ _id }) => (_id as { readonly id: string }).id);
+    const cutoff = this.retention.getSharedCutoff(handledBefore, ids);
+    const own = (cutoff < handledBefore ? [...this.retention.consumers] : []).map((consumer) => ({
+      _id: toInboxRange(consumer),
+      handledAt: { $lt: handledBefore },
+    }));
+    const filter = { $or: [{ handledAt: { $lt: cutoff } }, ...own] };
     const old = await inbox
       .find(filter, { projection: { _id: 1 } })
       .limit(pruneLimit)
@@ -425,6 +441,11 @@ const entityFields = { _id: 0, consumer: 1, stream: 1, key: 1, version: 1 };
 
 /** The maximum number of ids that one `prune()` deletes. */
 const pruneLimit = 5_000;
+
+/** Documents compare field by field, so a prefix of `_id` is a range of its index. */
+function toInboxRange(consumer: string): object {
+  return { $gt: { consumer }, $lt: { consumer: `${consumer}\u0001` } };
+}
 
 async function insert(collection: MongoCollection, document: object, session: unknown): Promise<void> {
   await collection.insertOne(document, { session }).catch(loseRace);

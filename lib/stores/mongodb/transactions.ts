@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { isUnfinished } from '../../core/errors/delivery.js';
+import { isUnfinished, waitForHandler } from '../../core/errors/delivery.js';
 import { errorText } from '../../core/errors/describe.js';
 import { EarlyCommitError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/event-store.js';
@@ -144,7 +144,7 @@ export class Transactions<Session> {
       this.open.delete(session);
       if (isUnfinished(failure)) this.givenUp.add(session as MongoSession);
       const ended = isUnfinished(failure)
-        ? transaction.abandon(client.db('admin') as MongoDatabase)
+        ? transaction.abandon(client.db('admin') as MongoDatabase, waitForHandler(failure))
         : transaction.end();
       // A rollback would block until the server is back.
       if (!isUnreachable(failure)) await ended;
@@ -258,13 +258,14 @@ class OpenTransaction {
    * Rolls back on the server only, so that the writes of a handler that is still running fail there. If the session
    * ended, mongoose would detach it from the handler's documents, and `save()` would commit. Never rejects.
    */
-  async abandon(admin: MongoDatabase): Promise<void> {
+  async abandon(admin: MongoDatabase, handlerEnded: Promise<void>): Promise<void> {
     const { session } = this;
     // Behind a load balancer, only ending the session returns its connection to the pool.
     if (!session.inTransaction() || session.loadBalanced === true) return this.end();
+    // The abort alone would wait for an operation that is running.
+    await admin.command({ killSessions: [session.id] }, { readPreference: 'primary' }).catch(() => undefined);
     await admin.command({ abortTransaction: 1 }, { session, readPreference: 'primary' }).catch(() => undefined);
-    // The client keeps a reference to each session until this event.
-    session.emit('ended', session);
+    void handlerEnded.then(() => this.end());
   }
 
   private begin(): void {

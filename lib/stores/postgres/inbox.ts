@@ -1,14 +1,20 @@
+import { retentionConsumer } from '../../core/inbox/retention.js';
+import type { InboxRetention } from '../../core/inbox/retention.js';
 import { hasBegun, isPipelined } from './pipelining.js';
-import { getCells } from './rows.js';
+import { getCells, toPlaceholders } from './rows.js';
 import type { StoreSql } from './store-sql.js';
 import { transactionId } from './undo-log.js';
 
 /** The table `inbox`: the ids of the events that each consumer has applied. */
 export class PostgresInbox<Tx> {
-  constructor(private readonly sql: StoreSql<Tx>) {}
+  constructor(
+    private readonly sql: StoreSql<Tx>,
+    private readonly retention: InboxRetention,
+  ) {}
 
   async record(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
     const { schema } = this.sql;
+    this.retention.consumers.add(consumer);
     const [recorded] = await this.sql.query(
       tx,
       `INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
@@ -24,6 +30,7 @@ export class PostgresInbox<Tx> {
 
   async recordMany(tx: Tx, consumer: string, messageIds: readonly string[], now: number): Promise<string[]> {
     const { schema } = this.sql;
+    this.retention.consumers.add(consumer);
     // The ids travel as JSON text, because the adapters' libraries disagree on how to bind an array.
     const ids = 'json_array_elements_text(CAST(CAST($2 AS text) AS json))';
     const [recorded] = await this.sql.query(
@@ -43,20 +50,34 @@ export class PostgresInbox<Tx> {
     return JSON.parse(newIds) as string[];
   }
 
-  async prune(handledBefore: number): Promise<number> {
-    const { schema } = this.sql;
-    const rows = await this.sql.poll((query) =>
-      query(
-        // Deletes by ctid, because a join would scan the whole table for each batch.
-        `DELETE FROM ${schema}.inbox WHERE ctid = ANY(ARRAY(
-         SELECT ctid FROM ${schema}.inbox WHERE handled_at < $1 LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
-       RETURNING 1 AS removed`,
-        [Math.round(handledBefore)],
-      ),
-    );
-    return rows.length;
+  prune(handledBefore: number): Promise<number> {
+    const table = `${this.sql.schema}.inbox`;
+    return this.sql.poll(async (query) => {
+      const announcement = this.retention.getAnnouncement(Date.now());
+      if (announcement !== undefined) {
+        const insert = `INSERT INTO ${table} (consumer, message_id, handled_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`;
+        await query(insert, [retentionConsumer, announcement, Date.now()]);
+      }
+      const announced = await query(`SELECT message_id FROM ${table} WHERE consumer = $1`, [retentionConsumer]);
+      const cutoff = this.retention.getSharedCutoff(handledBefore, announced.flatMap(getCells).map(String));
+      const remove = async (before: number, consumers: readonly string[]): Promise<number> => {
+        const only = consumers.length === 0 ? '' : `AND consumer IN (${toPlaceholders(consumers, 2)})`;
+        const rows = await query(
+          // Deletes by ctid, because a join would scan the whole table for each batch.
+          `DELETE FROM ${table} WHERE ctid = ANY(ARRAY(
+             SELECT ctid FROM ${table} WHERE handled_at < $1 ${only} LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
+           RETURNING 1 AS removed`,
+          [Math.round(before), ...consumers],
+        );
+        return rows.length;
+      };
+      const own = [...this.retention.consumers];
+      return (
+        (await remove(cutoff, [])) + (cutoff < handledBefore && own.length > 0 ? await remove(handledBefore, own) : 0)
+      );
+    });
   }
 }
 
-/** The maximum number of ids that one `prune()` deletes. */
+/** The maximum number of ids that one statement deletes. */
 const pruneLimit = 5_000;

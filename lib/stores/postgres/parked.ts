@@ -8,7 +8,7 @@ import type {
 } from '../../core/event-store.js';
 import { scanTimeoutMs } from '../../core/store-timeout.js';
 import type { SqlRow } from './adapters/adapter.js';
-import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toStream } from './rows.js';
+import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toPlaceholders, toStream } from './rows.js';
 import type { StoreSql } from './store-sql.js';
 import type { Tables } from './tables.js';
 import { transactionId } from './undo-log.js';
@@ -203,8 +203,4 @@ export class PostgresParked<Tx> {
       return query(text(this.isMarked), values);
     }, timeoutMs);
   }
-}
-
-function toPlaceholders(values: readonly unknown[], from: number): string {
-  return values.map((_, index) => `$${from + index}`).join(', ');
 }

@@ -11,6 +11,7 @@ import type {
   TransactionLimit,
   VersionedEntity,
 } from '../../core/event-store.js';
+import { InboxRetention } from '../../core/inbox/retention.js';
 import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
 import type { OutboxStore } from '../../core/outbox-store.js';
 import type { StoreAdmin } from '../../core/store-admin.js';
@@ -63,7 +64,7 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
       this.transaction((tx) => this.sql.query(tx, text, values)),
     );
     this.tables = new Tables(this.sql, this.options.schema);
-    this.inbox = new PostgresInbox(this.sql);
+    this.inbox = new PostgresInbox(this.sql, new InboxRetention(this));
     this.versions = new PostgresVersions(this.sql);
     this.parked = new PostgresParked(this.sql, this.versions, this.tables);
     this.retentionMs = this.options.retentionMs;

@@ -76,3 +76,7 @@ export function toBuffer(cell: unknown): Buffer {
 export function toTextList(parameter: number): string {
   return `(SELECT json_array_elements_text(CAST(CAST($${parameter} AS text) AS json)))`;
 }
+
+export function toPlaceholders(values: readonly unknown[], from: number): string {
+  return values.map((_, index) => `$${from + index}`).join(', ');
+}

@@ -13,6 +13,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
 import { afterAll, describe, expect, it, vi } from 'vitest';
+import { withRunningHandler } from '../../../lib/core/errors/delivery.js';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
@@ -21,9 +22,10 @@ import { ticketVersions } from '../../support/versioned-service.js';
 import { fresh } from '../../support/fresh.js';
 import { MongoServer, describeWithMongo, useMongo } from '../../support/mongodb/use-mongodb.js';
 import { runCommand } from '../../support/run-command.js';
+import { checkSharedInbox } from '../../support/shared-inbox.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { testIo } from '../../support/test-io.js';
-import { eventually, latch, quietFor } from '../../support/wait.js';
+import { eventually, latch, quietFor, withDeadline } from '../../support/wait.js';
 
 const rules = { stream: 'ticket', key: 'k', first: 0, mode: 'every', unknownKey: 'first' } as const;
 const parkedFacts = {
@@ -351,6 +353,37 @@ describeWithMongo('MongoEventStore', () => {
     expect(await store.transaction((session) => store.recordInbox(session, 'orders', 'e1', 0))).toBe(true);
     for (const write of lateWrites) await expect(write()).rejects.toThrow();
     expect(await Order.find().lean()).toMatchObject([{ _id: 'a', paid: 0 }]);
+  });
+
+  it('frees the locks of a handler that is given up during an operation, and ends its session when it returns', async () => {
+    const { store, effects } = await createFixture();
+    await effects.insertOne({ _id: 'a' });
+    const returned = latch();
+    let used: ClientSession | undefined;
+    const slow = { $where: 'sleep(100000) || true' };
+    const run = store.transaction(async (session) => {
+      used = session;
+      await store.recordInbox(session, 'orders', 'e1', 0);
+      const insert = () => effects.insertOne({ _id: 'late' }, { session });
+      const handler = effects.findOne(slow, { session }).then(insert, insert);
+      const ended = expect(handler)
+        .rejects.toThrow()
+        .then(() => returned.promise);
+      const running = [{ $currentOp: {} }, { $match: { 'command.find': 'effects' } }];
+      await eventually(() => mongo.client.db('admin').aggregate(running).hasNext());
+      throw withRunningHandler(new UnfinishedHandlerError('order:paid', 1, 1_000), ended);
+    });
+    await expect(withDeadline(run)).rejects.toBeInstanceOf(UnfinishedHandlerError);
+    expect(await store.transaction((session) => store.recordInbox(session, 'orders', 'e1', 0))).toBe(true);
+    expect(used?.hasEnded).toBe(false);
+    returned.open();
+    await eventually(() => used?.hasEnded === true);
+    expect(await effects.countDocuments()).toBe(1);
+  });
+
+  it('leaves the ids of services with a longer retention when it prunes', async () => {
+    const adapter = fromMongo(mongo.client, mongo.database());
+    await checkSharedInbox((retentionMs) => storeOn(adapter, { retentionMs }));
   });
 
   it('reports the transaction of a run that was given up as ended, so that the relay stops polling for it', async () => {

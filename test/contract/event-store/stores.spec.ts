@@ -22,6 +22,7 @@ import { createPrismaClient } from '../../support/postgres/prisma-client.mjs';
 import type { PrismaTransaction } from '../../support/postgres/prisma-client.mjs';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
+import { checkSharedInbox } from '../../support/shared-inbox.js';
 import { checkStoreAdmin } from '../../support/store-admin.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
@@ -106,6 +107,12 @@ for (const [name, adapter] of Object.entries(adapters)) {
 
     it('lets StanAdmin list and change waiting events', async () => {
       await checkStoreAdmin(new PostgresEventStore(await adapter(), { schema: postgres.schema() }));
+    });
+
+    it('leaves the ids of services with a longer retention when it prunes', async () => {
+      const [sql, schema] = [await adapter(), postgres.schema()];
+      await new PostgresEventStore(sql, { schema }).prepare();
+      await checkSharedInbox(async (retentionMs) => new PostgresEventStore(sql, { schema, retentionMs }));
     });
 
     it('rejects and commits nothing if the callback has swallowed the error of a failed statement', async () => {
@@ -413,6 +420,27 @@ describe('a pool shared with handlers', () => {
       expect(rows).toEqual([]);
     });
   }
+});
+
+it('keeps the backslashes of payloads with a driver that sends a Buffer as text, as pg-native does', async () => {
+  const [sql, schema] = [fromPg<pg.PoolClient>(postgres.pool), postgres.schema()];
+  const query: typeof sql.query = (tx, text, values) =>
+    sql.query(
+      tx,
+      text,
+      values.map((value) => (Buffer.isBuffer(value) ? value.toString() : value)),
+    );
+  const store = new PostgresEventStore({ ...sql, query }, { schema });
+  const outbox = store.openOutbox('orders', () => undefined);
+  await store.prepare();
+  await outbox.prepare();
+  const payload = Buffer.from(JSON.stringify({ path: 'C:\\temp' }));
+  await store.transaction(async (tx) => {
+    await store.park(tx, { ...rules, ...parkedFacts, consumer: 'orders', version: 2, payload }, 0);
+    await outbox.add(tx, { subject: 'saved', id: 'a', headerText: '', payload, addedAtMs: 0 });
+  });
+  const both = `SELECT payload FROM ${schema}.parked UNION ALL SELECT payload FROM ${schema}.outbox`;
+  expect((await postgres.pool.query(both)).rows).toEqual([{ payload }, { payload }]);
 });
 
 describe('a parked event', () => {
