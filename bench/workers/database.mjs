@@ -119,7 +119,7 @@ async function openPostgres(connectionString) {
   const { default: pg } = await import('pg');
   const { fromPg, PostgresEventStore } = await import('nestjs-stan/postgres');
   // The store leaves one connection free.
-  const pool = new pg.Pool({ connectionString, max: 11 });
+  const pool = new pg.Pool({ connectionString, max: 11, pipeline: true });
   const rawPool = new pg.Pool({ connectionString, max: 10 });
   const store = new PostgresEventStore(fromPg(pool), { schema: 'bench' });
   await store.prepare();
