@@ -124,7 +124,7 @@ describe('inbox with pg', () => {
     }
     const { handle, wire } = await createInbox({ Store: TenantStore });
     await handle('a');
-    expect(wire.statements.map((text) => text.split(' ')[0])).toEqual(['BEGIN', 'SET', 'INSERT', 'COMMIT']);
+    expect(wire.statements.join('\n')).toMatch(/^BEGIN.*SET LOCAL app\.tenant.*INSERT.*COMMIT$/s);
   });
 
   it('sends the record through the query() of a wrapped adapter', async () => {

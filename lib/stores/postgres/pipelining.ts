@@ -15,7 +15,9 @@ export async function beginTransaction<Client extends PipelineClient, T>(
     return withScopedClient(client, pool, work);
   }
   let state: 'beginning' | 'holdingBack' | 'begun' = 'beginning';
-  const begun = client.query(`${begin}; SET LOCAL ${marker} = 'on'`).then(() => void (state = 'begun'));
+  // Two queries, because pg-native pipelines only single statements.
+  const replies = [client.query(begin), client.query(`SET LOCAL ${marker} = 'on'`)];
+  const begun = Promise.all(replies).then(() => void (state = 'begun'));
   begun.catch(() => undefined);
   const query = (args: unknown[]): unknown => (client.query as (...args: unknown[]) => unknown)(...args);
   const send = (...args: unknown[]): unknown => {
