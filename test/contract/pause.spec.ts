@@ -56,6 +56,21 @@ contract('pause and resume', (t) => {
     expect(seen.data).toEqual(upTo(10));
   });
 
+  it('lets a handler await the pause of its own subject, and resumes when that pause ends', async () => {
+    const { subject, service, control, client } = await setUp();
+    const seen = new Recorder();
+    let pausing;
+    const app = await start({ subject, service, control }, seen, () => {
+      pausing ??= app.server.pause({ subject, forMs: 200 });
+      return pausing;
+    });
+    await emitAll(client, subject, [0]);
+    await eventually(() => pausing !== undefined && app.server.load()[0].running === 0);
+    await emitAll(client, subject, [1]);
+    await eventually(() => seen.count === 2);
+    expect(seen.data).toEqual([0, 1]);
+  });
+
   it('resumes automatically when a timed pause expires', async () => {
     const { subject, service, control, client } = await setUp();
     const seen = new Recorder();

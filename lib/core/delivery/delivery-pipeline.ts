@@ -44,7 +44,10 @@ export class DeliveryPipeline {
       run: (event) => this.runner.start(event),
       onExpired: (message) => this.skip(message, 'expired'),
     });
-    const failures = new FailureHandler(setup, (event) => this.stalls.recordFailure(event));
+    const failures = new FailureHandler(setup, (event) => {
+      this.table.remember(event);
+      this.stalls.recordFailure(event);
+    });
     this.runner = new Runner(setup, this.scheduler, failures, this.ackWaits);
     this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }

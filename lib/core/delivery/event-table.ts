@@ -58,6 +58,16 @@ export class EventTable {
     else this.remember(event);
   }
 
+  /** Keeps the record of an event that will leave without an ack. */
+  remember(event: TrackedEvent): void {
+    this.unsettled.add(event);
+    for (const oldest of this.unsettled) {
+      if (this.unsettled.size <= this.capacity) return;
+      this.unsettled.delete(oldest);
+      if (!oldest.isHere) this.removeFromIndex(oldest);
+    }
+  }
+
   /** Whether this process may still ack the server's message: it is here, or the app acks it manually. */
   mayAck(sequence: number): boolean {
     const event = this.fromServer.get(sequence);
@@ -95,15 +105,6 @@ export class EventTable {
     for (const event of this.unsettled)
       if (isFailed(event, nowMs) && event.failure.holdsSlot && (found += 1) >= count) return true;
     return false;
-  }
-
-  private remember(event: TrackedEvent): void {
-    this.unsettled.add(event);
-    for (const oldest of this.unsettled) {
-      if (this.unsettled.size <= this.capacity) return;
-      this.unsettled.delete(oldest);
-      if (!oldest.isHere) this.removeFromIndex(oldest);
-    }
   }
 
   private removeFromIndex(event: TrackedEvent): void {

@@ -38,12 +38,10 @@ export class FailureHandler {
 
   /** Resolves with the delay before an in-process retry, or with undefined if there is none. */
   async failed(run: Run, thrown: Thrown, failureContext: FailureContext): Promise<number | undefined> {
-    let retryInMs: number | undefined;
-    if (thrown.isDecoding === true && classifyFailure(thrown, this.setup.classifier).kind === 'undecodable')
-      await this.decodeFailed(run.event, thrown.error);
-    else retryInMs = await this.handlerFailed(run, thrown.error, failureContext);
-    this.onFailed(run.event);
-    return retryInMs;
+    if (thrown.isDecoding !== true || classifyFailure(thrown, this.setup.classifier).kind !== 'undecodable')
+      return this.handlerFailed(run, thrown.error, failureContext);
+    await this.decodeFailed(run.event, thrown.error);
+    return undefined;
   }
 
   /** Call it before the ack. A `RetryLaterException` does not count as an earlier failure. */
@@ -179,6 +177,7 @@ export class FailureHandler {
     };
     // An outage of the event store is reported separately.
     event.failed(failure, source.kind === 'delivered' && !isStoreUnavailable(error), nowMs);
+    this.onFailed(event);
   }
 
   private async deadLetter(event: TrackedEvent, error: unknown, deliveries: number): Promise<void> {

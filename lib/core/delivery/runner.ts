@@ -55,9 +55,8 @@ export class Runner implements RunHost {
     const { event, message } = run;
     const requested = event.pending?.message ?? message;
     if (!run.canBeAbandoned() || this.findRequest(requested) === undefined) return undefined;
-    run.abort(
-      new UnfinishedHandlerError(message.subject, message.sequence, stallLimitMs(this.setup.options.ackWaitMs)),
-    );
+    const limitMs = stallLimitMs(this.setup.options.ackWaitMs);
+    run.abort(new UnfinishedHandlerError(message.subject, message.sequence, limitMs, undefined, 'operator'));
     if (event.source.kind !== 'parked') this.end(run);
     return requested;
   }

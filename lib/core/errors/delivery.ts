@@ -138,7 +138,8 @@ export class NoTransactionError extends StanError {
 
 /**
  * An interceptor returned early, and the handler method kept running for another ack wait. The transaction was rolled
- * back, and the event is retried. `cause` is the interceptor's error, if any.
+ * back, and the event is retried. `cause` is the interceptor's error, if any. It is also the reason of `context.signal`
+ * when an operator has dead-lettered a running event.
  * @publicApi
  */
 export class UnfinishedHandlerError extends StanError {
@@ -148,13 +149,16 @@ export class UnfinishedHandlerError extends StanError {
   constructor(
     readonly subject: string,
     readonly sequence: number,
-    /** How long the method ran after the interceptor returned. Unit: milliseconds. */
+    /** How long the transport waited for the method. Unit: milliseconds. */
     readonly waitedMs: number,
     options?: ErrorOptions,
+    givenUpBy: 'interceptor' | 'operator' = 'interceptor',
   ) {
     super(
-      `the handler of "${subject}" is still running event ${sequence}, ${waitedMs} ms after an interceptor ` +
-        `returned${describeCause(options)}; its transaction was rolled back: give the handler's own calls a timeout`,
+      givenUpBy === 'operator'
+        ? `an operator has dead-lettered event ${sequence} of "${subject}" while its handler was running`
+        : `the handler of "${subject}" is still running event ${sequence}, ${waitedMs} ms after an interceptor ` +
+            `returned${describeCause(options)}; its transaction was rolled back: give the handler's own calls a timeout`,
       options,
     );
   }

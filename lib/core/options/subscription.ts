@@ -174,7 +174,8 @@ export class StanSubscriptionOptions {
   readonly ackWaitMs?: number = 30_000;
   /**
    * The maximum number of unacked events. With 1, each instance handles its events strictly in order, and a failing
-   * one blocks the rest. Several instances of a queue group still run concurrently.
+   * one blocks the rest. Several instances of a queue group still run concurrently. Unless it is set, a member of a
+   * JetStream queue group fetches only what it can start soon.
    * Unit: count, from 1.
    * Source: nats-streaming-server 0.25.6 server/server.go (ErrInvalidMaxInflight).
    * @defaultValue 64

@@ -1,8 +1,9 @@
+import { once } from 'node:events';
 import { Logger } from '@nestjs/common';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { encodePauses } from '../../../../lib/core/delivery/pauses.js';
-import { RetryLaterException, ServerStan, StanHealthIndicator } from '../../../../lib/index.js';
+import { PublishRefusedError, RetryLaterException, ServerStan, StanHealthIndicator } from '../../../../lib/index.js';
 import type { StanContext, StanSubscriptionOptions } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
@@ -29,8 +30,9 @@ afterEach(() => {
 async function startService(
   handle: (id: number, context: StanContext) => unknown,
   options: StanSubscriptionOptions = {},
+  driverFeatures = {},
 ) {
-  const driver = new FakeDriver({ acksAtOnce: true });
+  const driver = Object.assign(new FakeDriver({ acksAtOnce: true }), driverFeatures);
   driver.hasEvents = false;
   const subscription = { queueGroup: 'orders', durableName: 'orders', maxInFlight: 3, ackWaitMs, ...options };
   const connection = { clusterId: 'shop', clientId: 'orders-0', control: 'control', drainTimeoutMs: 1 };
@@ -170,6 +172,17 @@ it('a handler in manual mode that never acks is a stall', async () => {
   expect(server.problems()).toEqual([]);
 });
 
+it('a dead letter that was refused is a problem only until another instance must have its event', async () => {
+  const options = { deadLetter: { subject: 'dead' }, maxDeliveries: 1 };
+  const { server, driver, deliver } = await startService(fail, options);
+  const cause = new PublishRefusedError('dead', 'maximum bytes exceeded');
+  driver.publish = (_subject, _data, done) => queueMicrotask(() => done({ outcome: 'refused', cause }, ''));
+  await deliver([1]);
+  expect(server.problems()).toEqual([expect.stringContaining('dead letters cannot be stored')]);
+  vi.advanceTimersByTime(ackWaitMs * 2);
+  expect(server.problems()).toEqual([]);
+});
+
 describe('a handler that hangs', () => {
   const deadLetter = { subject: 'dead' };
 
@@ -218,6 +231,38 @@ describe('a handler that hangs', () => {
       expect([events, handled, messages.get(1)?.acks]).toEqual([['deadLettered'], [2], 1]);
     },
   );
+
+  it('is no stall with extendAckWait, and its signal aborts when it is given up on request', async () => {
+    const signals: AbortSignal[] = [];
+    const handle = (_id: number, { signal }: StanContext) => (signals.push(signal), hang());
+    const { server, deliver, requestDeadLetter } = await startService(handle, { deadLetter }, { extendsAckWait: true });
+    await deliver([1]);
+    vi.advanceTimersByTime(ackWaitMs * 10);
+    expect([server.problems(), signals[0]?.aborted]).toEqual([[], false]);
+    requestDeadLetter(1);
+    vi.advanceTimersByTime(5_000);
+    expect(signals[0]?.reason).toMatchObject({ code: 'STAN_UNFINISHED_HANDLER' });
+  });
+
+  it('has its signal aborted after drainTimeoutMs, not at the start of the shutdown', async () => {
+    const signals: AbortSignal[] = [];
+    const { server, deliver } = await startService((_id, { signal }) => (signals.push(signal), once(signal, 'abort')));
+    await deliver([1]);
+    const closing = server.close();
+    expect(signals[0]?.aborted).toBe(false);
+    await closing;
+    expect(signals[0]?.reason).toMatchObject({ code: 'STAN_DRAIN_TIMEOUT' });
+  });
+
+  it('delays pause() by at most the ack wait, since it may be the caller', async () => {
+    const { server, deliver } = await startService(() => server.pause({ subject: 'ticket' }));
+    await deliver([1]);
+    await vi.advanceTimersByTimeAsync(ackWaitMs - 1);
+    expect(server.load()[0]?.running).toBe(1);
+    await vi.advanceTimersByTimeAsync(1);
+    await settled();
+    expect(server.subscriptions()).toMatchObject([{ running: 0, state: 'paused' }]);
+  });
 
   it('keeps running despite a request until it has taken three ack waits', async () => {
     const { server, deliver, requestDeadLetter } = await startService(hang, { deadLetter });

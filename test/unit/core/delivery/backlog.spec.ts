@@ -1,0 +1,229 @@
+import { describe, expect, it } from 'vitest';
+
+import { EventTable } from '../../../../lib/core/delivery/event-table.js';
+import { delivered } from '../../../../lib/core/delivery/sources.js';
+import { DrainTimeoutError } from '../../../../lib/core/errors/connection.js';
+import { TransactionSlots } from '../../../../lib/core/inbox/transaction-slots.js';
+import { FakeClock, settled } from '../../../support/fake-clock.js';
+import { LaterFailure, makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
+
+const group = { queueGroup: 'orders', durableName: 'orders', ackWaitMs: 10_000 };
+const started = ({ runs }: PipelineHarness) => runs.map(({ sequence }) => sequence);
+
+async function arriveAll(harness: PipelineHarness, count: number, features = (_sequence: number) => ({})) {
+  for (let sequence = 1; sequence <= count; sequence += 1)
+    harness.pipeline.accept(Object.assign(makeMessage(sequence), features(sequence)));
+  await settled();
+}
+
+/** Lets the runs that have started take `ms`. */
+async function finishAfter(harness: PipelineHarness, ms: number) {
+  await harness.clock.advance(ms);
+  for (const run of [...harness.runs]) await run.succeed();
+}
+
+describe('on a broker that cannot restart an ack wait, a queued event', () => {
+  it('is left for redelivery if less ack wait remains than the recent runs took', async () => {
+    const harness = new PipelineHarness({ ...group, concurrency: 2, maxDeliveries: 2 });
+    await arriveAll(harness, 5);
+    await finishAfter(harness, 4_000);
+    await finishAfter(harness, 4_000);
+    expect(started(harness)).toEqual([1, 2, 3, 4]);
+    expect(harness.eventsOf('deliverySkipped')).toMatchObject([{ sequence: 5, reason: 'expired' }]);
+
+    await harness.arrive(5, { redeliveryCount: 1 });
+    await harness.lastRun().fail(new Error('no'));
+    expect(harness.eventsOf('handlerError')).toMatchObject([{ deliveries: 1, next: 'redelivery' }]);
+  });
+
+  it('starts until its ack wait ends if no other instance can receive it', async () => {
+    const harness = new PipelineHarness({ ackWaitMs: 10_000, concurrency: 1 });
+    await arriveAll(harness, 2);
+    await finishAfter(harness, 8_000);
+    expect(started(harness)).toEqual([1, 2]);
+  });
+
+  it.each([{ concurrency: 1 }, { lane: () => 'one' }])('is not overtaken while it waits, with %o', async (options) => {
+    const harness = new PipelineHarness({ ...group, ...options });
+    await arriveAll(harness, 2);
+    await harness.clock.advance(5_000);
+    await harness.arrive(3);
+    await finishAfter(harness, 1_000);
+    await harness.clock.advance(4_100);
+    expect(started(harness)).toEqual([1]);
+    await harness.arrive(2, { redeliveryCount: 1 });
+    expect(started(harness)).toEqual([1, 2]);
+  });
+
+  it('gives up its turn once its redelivery has gone to another instance', async () => {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 });
+    await arriveAll(harness, 2);
+    await finishAfter(harness, 6_000);
+    await harness.clock.advance(4_000);
+    await harness.arrive(3);
+    await harness.clock.advance(500);
+    expect(started(harness)).toEqual([1, 3]);
+  });
+
+  it('still gets its retry after a slow failure', async () => {
+    const harness = new PipelineHarness({ ...group, retry: { attempts: 2, delayMs: 100 } });
+    await arriveAll(harness, 2);
+    await harness.clock.advance(6_000);
+    await harness.runs[0]!.succeed();
+    await harness.runs[1]!.fail(new Error('no'));
+    await harness.clock.advance(100);
+    expect(started(harness)).toEqual([1, 2, 2]);
+  });
+});
+
+describe('on a broker that can restart an ack wait, a queued event', () => {
+  async function queueFor(ms: number) {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 });
+    const restarted: number[] = [];
+    await arriveAll(harness, 2, (sequence) => ({ restartAckWait: () => restarted.push(sequence) > 0 }));
+    await finishAfter(harness, ms);
+    return [started(harness), restarted];
+  }
+
+  it('gets a new ack wait when it starts', async () => {
+    expect(await queueFor(8_000)).toEqual([[1, 2], [2]]);
+  });
+
+  it('costs no message if it has hardly waited', async () => {
+    expect(await queueFor(100)).toEqual([[1, 2], []]);
+  });
+
+  it('does not start if the restart might reach the server too late', async () => {
+    expect(await queueFor(9_500)).toEqual([[1], []]);
+  });
+});
+
+it('a handler asks for an event per free slot, and for as many as it has finished in the last second', async () => {
+  const harness = new PipelineHarness({ ...group, concurrency: 2 });
+  const demands = [harness.pipeline.demand()];
+  await arriveAll(harness, 3);
+  demands.push(harness.pipeline.demand());
+  await finishAfter(harness, 10);
+  demands.push(harness.pipeline.demand());
+  await harness.clock.advance(2_000);
+  expect([...demands, harness.pipeline.demand()]).toEqual([2, -1, 3, 1]);
+});
+
+describe('events that wait for a database connection', () => {
+  function createHandlers(maxTransactions = () => 1) {
+    const slots = new TransactionSlots({ maxTransactions });
+    return [new PipelineHarness(group, () => slots), new PipelineHarness(group, () => slots), slots] as const;
+  }
+
+  it('are not running, are no stall, and do not start after a stop', async () => {
+    const [harness] = createHandlers();
+    await arriveAll(harness, 3);
+    expect([harness.pipeline.runningCount(), harness.pipeline.waitingCount()]).toEqual([1, 2]);
+    await harness.clock.advance(30_000);
+    expect(harness.pipeline.stalls.findHangingRuns()).toHaveLength(1);
+    await harness.arrive(4);
+    harness.pipeline.stop();
+    await harness.lastRun().succeed();
+    expect(started(harness)).toEqual([1]);
+  });
+
+  it('of different handlers take turns', async () => {
+    const [one, other] = createHandlers();
+    await arriveAll(one, 4);
+    await arriveAll(other, 2);
+    await one.lastRun().succeed();
+    await one.lastRun().succeed();
+    expect([started(one), started(other)]).toEqual([[1, 2], [1]]);
+  });
+
+  it('start when a run releases its connection early, or the limit grows', async () => {
+    let limit = 1;
+    const [harness, , slots] = createHandlers(() => limit);
+    await arriveAll(harness, 4);
+    harness.runs[0]!.delivery.releaseConnection();
+    await harness.runs[0]!.succeed();
+    expect(started(harness)).toEqual([1, 2]);
+    limit = 2;
+    slots.serve();
+    expect(started(harness)).toEqual([1, 2, 3]);
+  });
+});
+
+it('briefly deferred events free their slots, and wait on the server once 16 windows are held', async () => {
+  const harness = new PipelineHarness({ ...group, maxInFlight: 2, maxDeliveries: 2 });
+  const [freed, naks]: number[][] = [[], []];
+  for (let sequence = 1; sequence <= 33; sequence += 1) {
+    const features = { freeSlot: () => freed.push(sequence), retryAfter: (ms: number) => naks.push(ms) > 0 };
+    harness.pipeline.accept(Object.assign(makeMessage(sequence), features));
+    await harness.lastRun().fail(new LaterFailure(1_000));
+  }
+  expect([freed.length, naks]).toEqual([32, [1_000]]);
+  await harness.arrive(33, { redeliveryCount: 1 });
+  await harness.lastRun().fail(new Error('no'));
+  expect(harness.eventsOf('handlerError').at(-1)).toMatchObject({ deliveries: 1, next: 'redelivery' });
+});
+
+it('a failure after the abort of a run does not count, and naks the event', async () => {
+  const harness = new PipelineHarness({ ...group, maxDeliveries: 1, deadLetter: { subject: 'dead' } });
+  const naks: number[] = [];
+  await arriveAll(harness, 1, () => ({ retryAfter: (ms: number) => naks.push(ms) > 0 }));
+  const reason = new DrainTimeoutError(1, 1, 0);
+  harness.pipeline.stop();
+  harness.pipeline.abortRuns(reason);
+  expect(harness.lastRun().delivery.signal.reason).toBe(reason);
+  await harness.lastRun().fail(reason);
+  expect([harness.deadLetters, naks, harness.pipeline.runningCount()]).toEqual([[], [0], 0]);
+});
+
+describe('the record of an event', () => {
+  it('is up to date when a listener is called', async () => {
+    const harness = new PipelineHarness({ ackWaitMs: 1_000, concurrency: 1 });
+    const seen: unknown[] = [];
+    harness.onEvent = ({ type }) =>
+      seen.push([type, harness.pipeline.hasFailedInFlight(1), harness.pipeline.waitingCount()]);
+    await arriveAll(harness, 2);
+    await harness.clock.advance(1_000);
+    await harness.lastRun().fail(new Error('no'));
+    expect(seen).toContainEqual(['handlerError', true, 1]);
+    expect(seen).toContainEqual(['deliverySkipped', true, 0]);
+  });
+
+  it('does not change the context of an earlier delivery, whose ack settles a queued redelivery', async () => {
+    const harness = new PipelineHarness({ ackMode: 'manual', concurrency: 1 });
+    await arriveAll(harness, 2);
+    await harness.runs[0]!.succeed();
+    const again = await harness.arrive(1, { redeliveryCount: 1 });
+    const { delivery } = harness.runs[0]!;
+    delivery.ack();
+    await harness.lastRun().succeed();
+    expect([delivery.message.redeliveryCount, again.acks, started(harness)]).toEqual([0, 1, [1, 2]]);
+  });
+
+  it('keeps no payload while the event is away', async () => {
+    const harness = new PipelineHarness();
+    await harness.arrive(1, { data: '"large"' });
+    const { delivery } = harness.lastRun();
+    await harness.lastRun().fail(new Error('no'));
+    expect([delivery.event.message.data.length, delivery.message.data.length]).toEqual([0, 7]);
+  });
+
+  it('is forgotten, oldest first, when the table is full of events that are away', () => {
+    const table = new EventTable({ ackWaitMs: 1_000 }, new FakeClock(), 2);
+    for (const sequence of [1, 2, 1, 3]) {
+      const event = table.admit(makeMessage(sequence), delivered, 0);
+      event.leave();
+      table.update(event);
+    }
+    expect([1, 2, 3].filter((sequence) => table.find(makeMessage(sequence)) !== undefined)).toEqual([1, 3]);
+  });
+});
+
+it('events that were acked on arrival run once each through a pause and a resume', async () => {
+  const harness = new PipelineHarness({ ackMode: 'onDelivery', concurrency: 1 });
+  await arriveAll(harness, 2);
+  harness.pipeline.pause();
+  harness.pipeline.resume();
+  await finishAfter(harness, 1);
+  await finishAfter(harness, 1);
+  expect(started(harness)).toEqual([1, 2]);
+});
