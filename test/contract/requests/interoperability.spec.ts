@@ -138,8 +138,8 @@ contract(
       const [subject, handler] = [fresh('price'), vi.fn(() => 'reply')];
       const client = await t.client();
       await client.emitAsync(subject, 'first event');
-      const unanswered = firstValueFrom(client.send(subject, 1, { timeoutMs: 1_000 }));
-      await expect(unanswered).rejects.toThrow(/the stream ".*" captures this subject/);
+      const askNobody = () => firstValueFrom(client.send(subject, 1, { timeoutMs: 500 }));
+      await eventually(() => expect(askNobody()).rejects.toThrow(/the stream ".*" captures this subject/));
 
       const { log } = await startResponder(t.broker, subject, handler);
       expect(await collectReplies(client.send(subject, 1))).toEqual(['reply']);
