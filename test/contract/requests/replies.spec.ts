@@ -1,4 +1,4 @@
-// `npm run test:nest-versions` also runs this file on Nest 11.
+// scripts/test-nest-versions.mjs also runs this file on Nest 11.
 import { Catch, Controller, Inject, Scope, UseFilters, UseGuards, UseInterceptors, UsePipes } from '@nestjs/common';
 import type { CallHandler } from '@nestjs/common';
 import { CONTEXT, MessagePattern, NatsContext, NatsRecordBuilder, RpcException } from '@nestjs/microservices';
