@@ -102,8 +102,8 @@ export class AckWaits {
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
     if (event.message.release !== undefined) return ackWaitMs / extensionsPerAckWait;
     if (!this.isAtRisk(event)) return 0;
-    if (event.pending?.message.restartAckWait !== undefined) return ackWaitMs * margin;
-    return Math.min(this.slowestRunMs * (1 + margin * 2), ackWaitMs * (1 - margin));
+    const runMs = event.pending?.message.restartAckWait === undefined ? this.slowestRunMs : 0;
+    return Math.min(runMs + ackWaitMs * margin, ackWaitMs * (1 - margin));
   }
 
   private warn(message: DriverMessage, tookMs: number, more?: { readonly orderAtRisk: true }): void {

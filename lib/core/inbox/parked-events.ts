@@ -75,7 +75,9 @@ export class ParkedEvents {
     const byName = new Map(found.map((parked) => [toEntityKey(parked), parked]));
     for (const entity of begun) {
       const parked = byName.get(toEntityKey(entity));
-      if (parked === undefined || this.stopped) this.advance(entity, false);
+      // It may have failed since the sweep found it due.
+      if (parked === undefined || parked.notBeforeMs > this.setup.clock.epochMs() || this.stopped)
+        this.advance(entity, false);
       else this.dispatch(parked);
     }
   }
