@@ -127,7 +127,7 @@ function declareTests(getUrl: () => Promise<string>): void {
       await unlock();
       await assertPoolIntact(sql);
       await eventually(handle, patient);
-      expect([await count('payments'), await count('ledger')]).toEqual([1, 1]);
+      expect([await count('payments'), await count('ledger')]).toEqual([2, 1]);
     });
   });
 
@@ -175,7 +175,9 @@ function declareTests(getUrl: () => Promise<string>): void {
 /** Runs a check for several adapters at once, since it mostly waits. */
 async function forEach(names: readonly string[], check: (name: string) => Promise<unknown>): Promise<void> {
   const failures: string[] = [];
-  await Promise.all(names.map((name) => check(name).catch((error: Error) => failures.push(`${name}: ${error.stack}`))));
+  await Promise.all(
+    names.map((name) => check(name).catch((error: unknown) => failures.push(`${name}: ${(error as Error).stack}`))),
+  );
   expect(failures).toEqual([]);
 }
 
@@ -192,7 +194,8 @@ async function createService(name: string, url: string, config: pg.PoolConfig = 
     ...{ schema, sql, store: new PostgresEventStore(sql, { schema }) },
     count: async (table: string) => (await postgres.pool.query(`SELECT 1 FROM ${schema}.${table}`)).rowCount,
     write: async (tx: unknown) => {
-      for (const table of ['payments', 'ledger']) await sql.query(tx, `INSERT INTO ${schema}.${table} VALUES (1)`, []);
+      for (const table of ['payments', 'ledger', 'payments'])
+        await sql.query(tx, `INSERT INTO ${schema}.${table} VALUES (1)`, []);
     },
     /** Like CREATE INDEX. Resolves with a function that releases the lock. */
     lockLedger: async () => {

@@ -88,6 +88,7 @@ describe('the outbox on Postgres', () => {
       const db = new Kysely<object>({ dialect: new PostgresDialect({ pool }) });
       const warnings: string[][] = [];
       for (const options of [{ pool }, {}]) {
+        // eslint-disable-next-line @typescript-eslint/no-deprecated -- the form without a pool is under test
         const store = new PostgresEventStore(fromKysely(db, options), { schema: postgres.schema() });
         const service = await startServiceApp(t.broker, { options: { service: 'orders', store, outbox: true } });
         warnings.push(service.log.filter(({ level }) => level === 'warn').map(({ text }) => text));

@@ -10,8 +10,9 @@ export function guardPgPool(pool: unknown): void {
   ignoreErrors(pool);
   pool.on('acquire', ignoreErrors);
   // The pool drops a client that is ending.
-  pool.on('release', (error: unknown, client: PgClientState) => {
-    if (!error && isInDoubt(client)) close(client);
+  pool.on('release', (error: Error | boolean | null | undefined, client: PgClientState) => {
+    const isDropped = Boolean(error);
+    if (!isDropped && isInDoubt(client)) close(client);
   });
 }
 

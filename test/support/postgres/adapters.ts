@@ -69,6 +69,7 @@ export function createLibraries(onClose: (close: () => Promise<unknown>) => void
       return fromKysely(createKysely(pool), { pool });
     },
     'Kysely without pool': (url, config) =>
+      // eslint-disable-next-line @typescript-eslint/no-deprecated -- it must keep working
       fromKysely(createKysely(createPool(url, config).on('error', () => undefined))),
     Knex: (url, { max = 10, ...config } = {}) => {
       const connection = { connectionString: url, ...config };

@@ -20,7 +20,6 @@ export function fromKysely<Tx extends KyselyTransactionLike>(
  */
 export function fromKysely<Tx extends KyselyTransactionLike>(
   db: KyselyLike<Tx>,
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- only this form is deprecated
   options?: { readonly pool?: object },
 ): StanSql<Tx>;
 export function fromKysely<Tx extends KyselyTransactionLike>(

@@ -38,6 +38,7 @@ export function transact<Tx, T>(
       }
     };
     // If the rollback fails too, some libraries report only the rollback's error.
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what was thrown, unchanged
     begin(steps).then(resolve, (error: unknown) => reject(failure === undefined ? error : failure.error));
   });
 }
