@@ -151,7 +151,7 @@ contract(
       const group = { queueGroup: 'orders', startAt: 'first', ackWaitMs: 3_000 } as const;
       const mayEnd = latch();
       const [busy, free]: [number[], number[]] = [[], []];
-      const busyListener = listenerFor(subject, { ...group, concurrency: 1 }, async (id: number) => {
+      const busyListener = listenerFor(subject, { ...group, concurrency: 1, maxInFlight: 64 }, async (id: number) => {
         busy.push(id);
         await mayEnd.promise;
       });

@@ -18,10 +18,14 @@ contract('shutdown', (t) => {
     const mayEnd = latch();
     const app = await t.app({
       controllers: [
-        listenerFor(subject, { ...durableQueue(fresh('orders')), concurrency: 5 }, async (id: number, context) => {
-          seen.add(id, context);
-          await mayEnd.promise;
-        }),
+        listenerFor(
+          subject,
+          { ...durableQueue(fresh('orders')), concurrency: 5, maxInFlight: 64 },
+          async (id: number, context) => {
+            seen.add(id, context);
+            await mayEnd.promise;
+          },
+        ),
       ],
     });
     await emitAll(await t.client(), subject, upTo(20));
@@ -245,7 +249,7 @@ contract('shutdown', (t) => {
 
       it('releases its waiting events, but not its running ones, while a handler is still running', async () => {
         const subject = fresh('orders');
-        const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, concurrency: 2 };
+        const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, concurrency: 2, maxInFlight: 64 };
         const mayEnd = latch();
         onTestFinished(() => mayEnd.open());
         const stopping = await t.app({ controllers: [listenerFor(subject, options, () => mayEnd.promise)] });

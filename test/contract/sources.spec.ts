@@ -48,7 +48,7 @@ for (const source of sources) {
     it('waits for a free concurrency slot', async () => {
       const fixture = createFixture();
       const { started, handle, endAll } = heldHandler();
-      const { server } = await fixture.start({ concurrency: 1, ackWaitMs: 30_000 }, handle);
+      const { server } = await fixture.start({ concurrency: 1, maxInFlight: 64, ackWaitMs: 30_000 }, handle);
       await fixture.send('a', 'b');
       await t.eventually(() => started.length === 1 && fixture.waiting(server) === 1);
       await quietFor(100);
