@@ -6,7 +6,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { ClientStan, NonRetriableException, StanEventPattern, StanModule, StanOutbox, startService } from 'nestjs-stan';
+import {
+  ClientStan,
+  NonRetriableException,
+  StanCron,
+  StanEventPattern,
+  StanModule,
+  StanOutbox,
+  startService,
+} from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
@@ -46,6 +54,8 @@ async function stageIncident() {
 
   await start('billing', { 'order.created': [createInvoice, { maxDeliveries: 1, sparesOutages: false }] });
   await start('fraud', { 'order.created': [checkFraud] });
+  await start('hooks', { 'webhook.due': [callPartner, { backoffMs: [3_600_000, 86_400_000] }] });
+  await start('reports', { 'report.build': [succeed, '*/30 * * * * *'] });
   await start('mail', { 'order.paid': [succeed] });
   await start('search', { 'product.updated': [() => sleep(250), { concurrency: 1, maxInFlight: 16 }] });
   await start('orders', { 'ticket.updated': [succeed, { version }], 'payment.received': [succeed] }, { store });
@@ -74,6 +84,10 @@ function createInvoice(order) {
   return order.price.currency;
 }
 
+function callPartner() {
+  throw new Error('the partner responded with 503');
+}
+
 function checkFraud({ id }) {
   if (id === 'ord_88412') throw new Error('the scoring service rejected the request');
 }
@@ -86,6 +100,7 @@ async function publishEvents(client) {
     const address = index % 43 === 7 ? undefined : '1 Main Street';
     return client.emitAsync('order.created', { ...order, address }, { id, key: `customer-${customerId}` });
   });
+  await repeat(250, (id) => client.emitAsync('webhook.due', { id, url: 'https://partner.example/hook?token=1' }));
   await repeat(1_900, (id) => client.emitAsync('product.updated', { id }));
   await repeat(4_210, (id) => client.emitAsync('order.paid', { id }));
   for (const version of [0, 2, 3, 4]) await client.emitAsync('ticket.updated', { id: 'tkt_17', version });
@@ -94,7 +109,7 @@ async function publishEvents(client) {
   env.defer(() => clearInterval(timer));
 }
 
-/** @param handlers - `[handle, options]` by subject */
+/** @param handlers - `[handle, options]` or `[handle, cron expression]` by subject */
 async function startApp(options, handlers, imports = []) {
   const name = `${options.service[0].toUpperCase()}${options.service.slice(1)}Listener`;
   const Listener = { [name]: class {} }[name];
@@ -102,7 +117,11 @@ async function startApp(options, handlers, imports = []) {
     const method = subject.split('.')[1];
     const descriptor = { value: { [method]: (data) => handle(data) }[method], configurable: true };
     Object.defineProperty(Listener.prototype, method, descriptor);
-    StanEventPattern(subject, subscription)(Listener.prototype, method, descriptor);
+    (typeof subscription === 'string' ? StanCron : StanEventPattern)(subject, subscription)(
+      Listener.prototype,
+      method,
+      descriptor,
+    );
   }
   Controller()(Listener);
   class AppModule {}
@@ -115,6 +134,8 @@ async function startApp(options, handlers, imports = []) {
 async function saveEveryScreen(page, url) {
   const screens = {
     overview: '',
+    subscription: 'subscription?service=hooks&subject=webhook.due',
+    schedule: 'subscription?service=reports&subject=report.build',
     'dead-letters': 'dead-letters',
     search: 'dead-letters?service=billing&q=address',
     waiting: 'waiting',
@@ -124,6 +145,7 @@ async function saveEveryScreen(page, url) {
   for (const [name, hash] of Object.entries(screens)) {
     await page.goto(`${url}#/${hash}`);
     await sleep(3_000);
+    await page.getByText('Loading…').first().waitFor({ state: 'detached' });
     if (name === 'replay') await page.getByRole('button', { name: /^Replay \d/ }).click();
     for (const [variant, width, colorScheme] of [
       ['dark', 1360, 'dark'],

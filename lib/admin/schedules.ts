@@ -6,7 +6,6 @@ import type { StoredSchedule } from '../core/cron/stored-schedules.js';
 import { AdminError } from '../core/errors/admin.js';
 import { listReportedSchedules } from '../core/handler-timing.js';
 import { inParallel } from '../core/in-parallel.js';
-import { assertKnownNames } from '../core/options/rules.js';
 import { getSchedulesSubject } from '../core/options/service.js';
 import { subjectProblem } from '../core/options/subscription.js';
 import type * as Api from './api/schedules.js';
@@ -46,8 +45,7 @@ export class Schedules implements Api.StanAdminSchedules {
 
   async run(request: Api.ScheduleRunRequest): Promise<Api.ScheduleRunResult> {
     const rules = { subject: is.required(is.subject), service: is.text };
-    is.assertArguments('schedules.run', request, rules);
-    assertKnownNames(Object.keys(rules), request, { owner: 'StanAdmin.schedules.run()' });
+    is.assertRequest('schedules.run', request, rules);
     const { subject, service } = request;
     const { session } = this.context;
     const source = await session.channels();

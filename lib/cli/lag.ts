@@ -1,11 +1,12 @@
 import { getServiceName } from '../core/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
-import { toServiceLag } from '../admin/doctor/subscriptions.js';
+import type { RunningInstance } from '../core/failing-events.js';
+import { correctOffline, toServiceLag } from '../admin/doctor/subscriptions.js';
 import { isInternal } from '../admin/shared/internal-subscriptions.js';
 import { readChannels } from '../admin/shared/session.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
-import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';
+import { addConnectionFlags, createUnavailableReporter, isJetStream, withChannels } from './shared/connection.js';
 import { printJson, printJsonLine, printTable } from './shared/output.js';
 import { exitCodes, createProgram, onRun, runProgram, toCount } from './shared/program.js';
 import { watch } from './shared/watch.js';
@@ -31,15 +32,15 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--watch', 'refresh every two seconds')
     .option('--json', 'print JSON; with --watch, one line per refresh');
   onRun(program, (options: LagOptions) =>
-    withChannels({ ...options, staysOn: options.watch === true }, io, (channels) =>
+    withChannels({ ...options, staysOn: options.watch === true }, io, (channels, _connect, instances) =>
       watch(io, options.watch === true ? 2_000 : undefined, async () => {
         const unavailable: string[] = [];
         const found = await findChannels(channels, options.subject, (what) => unavailable.push(what));
-        const code = show(
-          found.flatMap(({ subscriptions }) => subscriptions),
-          options,
-          io,
-        );
+        const lags = found.flatMap(({ subscriptions }) => subscriptions);
+        // JetStream shows neither how many instances read, nor one that is too busy to pull.
+        const isUnclear = lags.some((one) => (one.isOffline ? one.unacked > 0 : one.queueGroup !== undefined));
+        const reports = isUnclear && isJetStream(options) ? await instances.query() : undefined;
+        const code = show(lags, reports?.instances, options, io);
         unavailable.forEach(createUnavailableReporter(io));
         // An unavailable subscription may be lagging.
         return options.above === undefined || unavailable.length === 0 ? code : exitCodes.failed;
@@ -67,13 +68,20 @@ const columns = [
   ...['BEHIND', 'UNACKED', 'MEMBERS', 'OFFLINE', 'LOST'].map((title) => ({ title, isNumber: true })),
 ];
 
-function show(lags: readonly SubscriptionFacts[], options: LagOptions, io: CliIo): number {
+function show(
+  lags: readonly SubscriptionFacts[],
+  instances: readonly RunningInstance[] | undefined,
+  options: LagOptions,
+  io: CliIo,
+): number {
   const { service, subject, above = Infinity, json, watch: isWatched = false } = options;
   const shown = lags
     .filter((lag) => service === undefined || getServiceName(lag) === service)
     .sort((one, other) => compare(one.subject, other.subject) || compare(getServiceName(one), getServiceName(other)));
   const isWhole = json === true || subject !== undefined;
-  const rows = shown.filter((lag) => isWhole || !isInternal(lag)).map(toServiceLag);
+  const rows = shown
+    .filter((lag) => isWhole || !isInternal(lag))
+    .map((lag) => toServiceLag(correctOffline(lag, instances), instances));
   if (json === true) (isWatched ? printJsonLine : printJson)(io, rows);
   else if (rows.length > 0)
     printTable(

@@ -99,6 +99,8 @@ export interface SubscriptionFacts extends SubscriptionLag {
   readonly sinceAckMs?: number;
   /** How many unacked events were sent more than once; JetStream only. */
   readonly redelivered?: number;
+  /** How many deliveries it has had, redeliveries included; JetStream only. */
+  readonly deliveries?: number;
   /** Earlier events were never sent to the service. STAN does not record where a subscription started. */
   readonly startedAt?: { readonly sequence: number } | { readonly timeMs: number };
   /** All members known to the server, including offline ones. */

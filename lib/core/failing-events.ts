@@ -57,6 +57,8 @@ export interface ReportedHandler {
   readonly service: string;
   readonly subject: string;
   readonly handler: string;
+  /** Subscribed, and not paused. */
+  readonly isReceiving: boolean;
   readonly running: number;
   readonly waiting: number;
   readonly failing: number;
@@ -125,7 +127,7 @@ export async function queryInstances(
   driver: DiscoveryDriver,
   cluster: string,
   filter?: EventFilter,
-): Promise<{ events: FailingEvent[]; instances: RunningInstance[] }> {
+): Promise<{ events: FailingEvent[]; instances: readonly RunningInstance[] }> {
   const id = randomUUID();
   const found = new Map<string, FailingEvent>();
   const instances: RunningInstance[] = [];

@@ -24,3 +24,19 @@ export function formatBytes(bytes: number): string {
   }
   return `${unit === 0 ? String(value) : value.toFixed(1)} ${units[unit] ?? ''}`;
 }
+
+/** Fits an error message into `maxLength`. Of several paragraphs it keeps the last line, where Prisma gives the reason. */
+export function shortenMessage(message: string, maxLength: number): string {
+  const text = message.trim();
+  if (!text.includes('\n\n')) return text.slice(0, maxLength);
+  const start = text.slice(0, Math.min(text.indexOf('\n'), maxLength / 3));
+  return `${start} … ${text.slice(text.lastIndexOf('\n')).trim()}`.slice(0, maxLength);
+}
+
+/** `18 handled, 2 failed again` */
+export function formatOutcome(outcome: Readonly<Record<'handled' | 'failedAgain' | 'pending', number>>): string {
+  const counts = { handled: outcome.handled, 'failed again': outcome.failedAgain, pending: outcome.pending };
+  return Object.entries(counts)
+    .flatMap(([label, count]) => (count > 0 ? `${formatNumber(count)} ${label}` : []))
+    .join(', ');
+}

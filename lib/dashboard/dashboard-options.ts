@@ -46,8 +46,8 @@ export interface StanDashboardSettings<Request = never> {
    */
   readonly user?: ((request: Request) => string | undefined) | undefined;
   /**
-   * Fields and headers whose name contains one of these words are redacted, in addition to `password`, `secret`,
-   * `token`, `authorization`, `cookie` and `apikey`. Case, `-` and `_` are ignored.
+   * Fields and headers whose name contains one of these words are redacted, in addition to `password`, `passwd`,
+   * `secret`, `token`, `jwt`, `authorization`, `cookie`, `apikey` and `privatekey`. Case, `-` and `_` are ignored.
    */
   readonly redact?: readonly string[] | undefined;
   /**

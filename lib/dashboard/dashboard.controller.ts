@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Controller, Get, Inject, Post, Req, Res, SetMetadata, UseGuards, VERSION_NEUTRAL } from '@nestjs/common';
 import type { CanActivate, ExecutionContext, Type } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
+import type { AbstractHttpAdapter } from '@nestjs/core';
 import { DashboardHost } from './dashboard-host.js';
 import type { StanDashboardGuard, StanDashboardMount } from './dashboard-options.js';
 import { routes } from './server/routes.js';
@@ -20,7 +21,16 @@ export function createController(mount: StanDashboardMount, guards: readonly Sta
     constructor(
       @Inject(DashboardHost) private readonly host: DashboardHost,
       @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
-    ) {}
+    ) {
+      // Only Fastify tells "/stan/" from "/stan". A parameter that must be empty cannot clash with `ignoreTrailingSlash`.
+      const isFastify = (http.httpAdapter as AbstractHttpAdapter | undefined)?.getType() === 'fastify';
+      const { prototype } = StanDashboardController;
+      Get(isFastify ? ['', ':slash(^$)'] : '')(
+        prototype,
+        'page',
+        Object.getOwnPropertyDescriptor(prototype, 'page') ?? {},
+      );
+    }
 
     async respond(route: Route, request: Native<IncomingMessage>, response: unknown): Promise<void> {
       admitted.add(request);

@@ -1,6 +1,9 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { runDoctor } from '../../lib/cli/doctor/run-doctor.js';
 import { brokers, describeBrokers } from '../support/brokers.js';
 import { connectRawClient } from '../support/raw-client.js';
@@ -42,7 +45,7 @@ describeBrokers(
       await publish('behind', 79);
       await publish('read', 79);
       await read('read', { durable: 'orders', count: 79 });
-      expect(await findingsOn(server)).toEqual(['offline behind orders']);
+      expect(await findingsOn(server)).toEqual(['offline behind orders', 'stopped read orders']);
       await publish('behind', 10);
       await publish('read', 10);
       expect(await findingsOn(server)).toEqual([
@@ -58,7 +61,8 @@ describeBrokers(
       const { server, publish, subscribe } = await setUp();
       await subscribe('gone', { durable: 'mail' });
       await subscribe('renamed', { durable: 'orders' });
-      expect(await findingsOn(server)).toEqual([]);
+      expect(await findingsOn(server)).toEqual(['stopped gone mail', 'stopped renamed orders']);
+      expect((await doctor(server, [])).exitCode).toBe(0);
       await publish('gone', 1);
       await publish('renamed', 1);
       await subscribe('renamed', { durable: 'orders-v2', stays: true });
@@ -109,6 +113,26 @@ describeBrokers(
         ...['events-about-to-be-lost ticket:created orders', 'offline ticket:created orders'],
         'channel-near-limit ticket:created',
       ]);
+      await connection.close();
+    });
+
+    it('doctor reports a JetStream server whose storage is nearly full, and creates no stream to find out', async () => {
+      const folder = mkdtempSync(join(tmpdir(), 'doctor-'));
+      onTestFinished(() => rmSync(folder, { recursive: true }));
+      const config = join(folder, 'nats.conf');
+      writeFileSync(config, 'jetstream { max_file_store: 2MB }');
+      const server = await startRealServer({ kind: 'jetstream', args: ['-c', config] });
+      const connection = await connect({ servers: server.url });
+      const { streams } = await jetstreamManager(connection);
+      await streams.add({ name: 'tickets', subjects: ['ticket'], max_age: 3_600e9 });
+      for (const [count, expected] of [
+        [3, []],
+        [1, ['storage-full']],
+      ] as const) {
+        for (let at = 0; at < count; at += 1) await connection.request('ticket', 'x'.repeat(450_000));
+        expect(await findingsOn(server, '--driver', 'jetstream')).toEqual(expected);
+      }
+      expect(await streams.names().next()).toEqual(['tickets']);
       await connection.close();
     });
 

@@ -84,7 +84,8 @@ export interface DeadLetterDetails extends DeadLetterSummary {
 }
 
 /**
- * Open dead letters with the same subject, handler and error. Words with a digit or `@` are masked as `*`.
+ * Open dead letters with the same subject, handler and error. Words with a digit or `@` are masked as `*`, except
+ * an HTTP status.
  * @publicApi
  */
 export interface DeadLetterGroup {
@@ -148,6 +149,17 @@ export interface DeadLetterReplayRequest extends DeadLetterActionRequest {
  */
 export interface DeadLetterActionResult extends ActionResult {
   readonly steps: readonly DeadLetterStep[];
+}
+
+/**
+ * What became of dead letters that were replayed to their handler.
+ * @publicApi
+ */
+export interface DeadLetterReplayOutcome {
+  readonly handled: number;
+  /** These are dead letters again, under a new sequence. */
+  readonly failedAgain: number;
+  readonly pending: number;
 }
 
 /**
@@ -227,6 +239,8 @@ export interface StanAdminDeadLetters {
   ): Promise<StoredDeadLetter>;
   /** Sends dead letters back in order. An interrupted replay may send some twice when repeated, but loses none. */
   replay(request: DeadLetterReplayRequest): Promise<DeadLetterActionResult>;
+  /** The outcome of the queue's `last` replays to a handler; pass the `done` of `replay()`. On STAN it needs `monitoring`. */
+  outcome(query: DeadLetterQueueQuery & { readonly last: number }): Promise<DeadLetterReplayOutcome>;
   /** Marks dead letters as done without sending them. */
   drop(request: DeadLetterActionRequest): Promise<DeadLetterActionResult>;
   /** Asks a service to dead-letter events at their next delivery, without running the handler. */

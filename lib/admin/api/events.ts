@@ -15,6 +15,11 @@ export interface EventQuery extends PageQuery {
   /** A field of the payload, such as `ticketId=42` or `user.name=Ann`. */
   readonly where?: string | undefined;
   readonly sequence?: number | undefined;
+  /**
+   * Where the search of the stream starts. With `newest` and no selector, every event matches.
+   * @defaultValue 'oldest'
+   */
+  readonly order?: 'oldest' | 'newest' | undefined;
   /** Searches only this recent period of the stream. Unit: milliseconds. */
   readonly sinceMs?: number | undefined;
   /** The dead-letter subject to check. By default all are. */
@@ -27,7 +32,7 @@ export interface EventQuery extends PageQuery {
 }
 
 /**
- * The matches in all sources. `items` are those in the stream, oldest first; the others are only on the first page.
+ * The matches in all sources. `items` are those in the stream, in the query's `order`; the others are only on the first page.
  * @publicApi
  */
 export interface EventPage extends Page<FoundEvent> {

@@ -51,8 +51,14 @@ export interface Finding {
   readonly rule: string;
   readonly subject?: string;
   readonly service?: string;
+  /** A few words that name the rule. Always set. */
+  readonly title?: string;
   readonly finding: string;
   readonly remedy: string;
+  /** The remedy without commands or code, if it has any. */
+  readonly advice?: string;
+  /** The failing or hanging event that it names. */
+  readonly event?: Pick<FailingEventInfo, 'subject' | 'sequence'>;
 }
 
 /**
@@ -73,13 +79,14 @@ export interface ServiceLag {
 }
 
 /**
- * Worst first. `losing`: events were dropped unread. `behind`: it has unsent events and makes progress.
+ * Worst first. `losing`: events were dropped unread. `failing`: events wait for another attempt, or an instance reports
+ * a problem. `behind`: it has unsent events and makes progress.
  * @publicApi
  */
 export type SubscriptionState = 'losing' | 'stalled' | 'offline' | 'failing' | 'paused' | 'behind' | 'ok';
 
 /**
- * A subscription in the overview. Its schedule, backoff and rate limit are known only while an instance runs.
+ * A subscription in the overview. Its backoff and rate limit are known only while an instance runs.
  * @publicApi
  */
 export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
@@ -87,6 +94,45 @@ export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   /** When the oldest unsent event was stored. Read for the 20 worst rows only. */
   readonly oldestAt?: string | undefined;
   readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;
+  /** The running instances, except those of releases before 0.3.0. */
+  readonly instances?: readonly SubscriptionInstance[] | undefined;
+  /** How many events have failed, and wait for another attempt. */
+  readonly failing?: number | undefined;
+  /** Up to 20 of them, hanging ones first. An instance knows only of the failures since its start. */
+  readonly failingEvents?: readonly FailingEventInfo[] | undefined;
+  /** Grows by one with each new event; in a stream with several subjects also with each redelivery. */
+  readonly received?: number | undefined;
+}
+
+/**
+ * A running instance of a subscription. The counts are events.
+ * @publicApi
+ */
+export interface SubscriptionInstance {
+  readonly clientId: string;
+  /** `Class.method` */
+  readonly handler: string;
+  readonly running: number;
+  /** Delivered, and waiting for a slot, a lane or a rate limit. */
+  readonly waiting: number;
+  readonly failing: number;
+}
+
+/**
+ * An event that waits for another attempt, or whose handler does not return.
+ * @publicApi
+ */
+export interface FailingEventInfo {
+  readonly subject: string;
+  readonly sequence: number;
+  readonly state: 'failing' | 'hanging';
+  /** The start of the last error. */
+  readonly error: string;
+  readonly deliveries: number;
+  readonly maxDeliveries?: number | undefined;
+  readonly retryAt?: string | undefined;
+  /** Whether the handler has the option `deadLetter`. */
+  readonly canDeadLetter: boolean;
 }
 
 /**

@@ -1,8 +1,10 @@
 import { createHash } from 'node:crypto';
+import { STATUS_CODES } from 'node:http';
 import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters/dead-letter.js';
 import { newestDeadLetterVersion, parseDoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
+import { shortenMessage } from '../../core/format.js';
 import type { DeadLetterCause, DeadLetterGroup, StoredDeadLetter } from '../api/dead-letters.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 
@@ -59,9 +61,20 @@ export function getGroupId({ subject, handler, error }: GroupLabel): string {
 const ids = new Map<string, string>();
 const maxCachedIds = 1_000;
 
-function mask(text: string): string {
+/** An HTTP status stays, since a 401 and a 503 have different causes. */
+function mask(message: string): string {
+  const text = message.includes('\n\n') ? shortenMessage(message, 200) : message.slice(0, 2_000);
   return text
-    .slice(0, 2_000)
-    .replace(/\S+/g, (word) => (/[\d@]/.test(word) ? '*' : word))
+    .replace(/\S+/g, (word, at: number) => (/[\d@]/.test(word) && !isHttpStatus(text, word, at) ? '*' : word))
     .slice(0, 200);
+}
+
+/** As in "status code 503", "HTTP 503", "responded with 503" or "503 Service Unavailable", but not "order 503". */
+function isHttpStatus(text: string, word: string, at: number): boolean {
+  const [, label = '', status] = /^\W*([a-z_]+"?[=:])?([45]\d\d)\W*$/i.exec(word) ?? [];
+  if (status === undefined) return false;
+  const before = text.slice(Math.max(0, at - 20), at) + label;
+  const reason = STATUS_CODES[status];
+  if (reason !== undefined && text.startsWith(reason, at + word.length + 1)) return true;
+  return /(^|status|code|http\S*|respon[a-z]+|returned|(responded|replied|failed) with)\W*$/i.test(before);
 }

@@ -1,3 +1,4 @@
+import { getServiceName } from '../../core/channel-info.js';
 import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import { decodePayload, replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
@@ -154,6 +155,28 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
       }
       return steps;
     });
+  }
+
+  async outcome(query: Parameters<Api.StanAdminDeadLetters['outcome']>[0]): Promise<Api.DeadLetterReplayOutcome> {
+    is.assertArguments('deadLetters.outcome', query, { ...queueRules, last: is.required(is.wholeNumber(1)) });
+    const queue = await resolveQueue(this.context, query);
+    const to = replaySubject(queue.subject);
+    // A replay is acked after its new dead letter is stored, so the acks have to be read first.
+    const replays = await (await this.context.session.channels()).channel(to, ignoreUnavailable);
+    const { entries } = await this.open(await this.reload(queue), new Deadline(this.context.limits.timeMs));
+    const replayed = entries
+      .filter(({ done }) => done?.to === to)
+      .sort((one, other) => Date.parse(one.done?.at ?? '') - Date.parse(other.done?.at ?? ''))
+      .slice(-query.last);
+    const toEventKey = ({ service, subject, eventSequence }: IndexEntry): string =>
+      [service, subject, eventSequence].join();
+    const latest = new Map(entries.map((entry) => [toEventKey(entry), entry.sequence]));
+    const failedAgain = replayed.filter((entry) => latest.get(toEventKey(entry)) !== entry.sequence).length;
+    const services = new Set(replayed.map(({ service }) => service));
+    const inboxes = replays?.subscriptions.filter((one) => services.has(getServiceName(one))) ?? [];
+    const unacked = inboxes.length === 0 ? Infinity : inboxes.reduce((sum, { total }) => sum + total, 0);
+    const pending = Math.min(unacked, replayed.length - failedAgain);
+    return { handled: replayed.length - failedAgain - pending, failedAgain, pending };
   }
 
   async drop(request: Api.DeadLetterActionRequest): Promise<Api.DeadLetterActionResult> {

@@ -13,17 +13,31 @@ import { Deadline } from '../shared/deadline.js';
 import { Failures } from '../shared/failures.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import { EventTimes } from './event-times.js';
+import type { ReadEventTime } from './event-times.js';
+import { GrowthMonitor } from './growth.js';
 import { ProgressMonitor } from './progress.js';
 import { Reusable } from './reusable.js';
 import { examine } from './rules.js';
 import type { Snapshot } from './snapshot.js';
-import { describeSubscriptions } from './subscriptions.js';
-import { readBroker, readDelayed, readInstances, readPausesOfOffline, readStore } from './take-snapshot.js';
+import { StorageMonitor } from './storage.js';
+import { correctOffline, describeSubscriptions } from './subscriptions.js';
+import {
+  readBroker,
+  readDelayed,
+  readInstances,
+  readPausesOfOffline,
+  readSchedulesOfOffline,
+  readStore,
+} from './take-snapshot.js';
 import type { DelayedState, InstanceState, StoreState } from './take-snapshot.js';
 
 /** Reads all sources, each on its own, and applies the rules. */
 export class Doctor {
   private readonly progress = new ProgressMonitor();
+  private readonly growth = new GrowthMonitor();
+  private readonly storage: StorageMonitor;
+  private readonly storageState = new Reusable<string[]>();
+  private readonly scheduleState = new Reusable<Snapshot['schedules']>();
   private readonly instanceState = new Reusable<InstanceState>();
   private readonly delayedState = new Reusable<DelayedState>();
   private readonly storeState = new Reusable<{ readonly states: StoreState[]; readonly failures: Failures }>();
@@ -34,6 +48,7 @@ export class Doctor {
     private readonly indexes: DeadLetterIndexes,
   ) {
     this.eventTimes = new EventTimes(context.session);
+    this.storage = new StorageMonitor(context.session);
   }
 
   async overview(query: OverviewQuery): Promise<Overview> {
@@ -42,8 +57,9 @@ export class Doctor {
     const { reuseMs = 0, withOldest = true, commandFlags: typedFlags, databaseFlags } = query;
     const { session, stores } = this.context;
     const failures = new Failures();
+    const readTime = this.eventTimes.createReader(reuseMs);
     const [{ queues, delayedCount, isConnected, ...broker }, { states, failures: ofStores }] = await Promise.all([
-      this.readBrokerSide(reuseMs, failures),
+      this.readBrokerSide(reuseMs, failures, readTime),
       this.storeState.get(reuseMs, async () => {
         const own = new Failures();
         return { states: await own.readStores(stores, (store) => readStore(store, own)), failures: own };
@@ -61,11 +77,10 @@ export class Doctor {
     const hasOutbox = isComplete && states.some((state) => state.outboxes !== undefined);
     const hasParked = isComplete && states.length > 0 && states.every(({ parkedCount }) => parkedCount !== undefined);
     const hasDelayed = isComplete && (session.isJetStream ? delayedCount !== undefined : hasOutbox);
-    const readTime = isConnected && withOldest ? this.eventTimes.createReader(reuseMs) : undefined;
     return {
       at: new Date().toISOString(),
       findings: examine(snapshot),
-      subscriptions: await describeSubscriptions(snapshot, readTime),
+      subscriptions: await describeSubscriptions(snapshot, isConnected && withOldest ? readTime : undefined),
       deadLetters: queues,
       waiting: {
         ...(hasOutbox && { outbox: sum(outboxes.map(({ waiting, refused }) => waiting + refused)) }),
@@ -76,7 +91,7 @@ export class Doctor {
     };
   }
 
-  private async readBrokerSide(reuseMs: number, failures: Failures): Promise<BrokerSide> {
+  private async readBrokerSide(reuseMs: number, failures: Failures, readTime: ReadEventTime): Promise<BrokerSide> {
     const { session, limits } = this.context;
     const deadline = new Deadline(limits.timeMs);
     const ofBroker = <T>(work: () => Promise<T>): Promise<T | undefined> =>
@@ -103,16 +118,25 @@ export class Doctor {
       ]);
       return { ...state, pauses, stuck };
     };
-    const [services, queues, { delayed, count: delayedCount } = {}] = await Promise.all([
-      ofBroker(readServices),
-      inParallel(findDeadLetterChannels(channels), readConcurrency, (channel) =>
-        failures.attempt('dead-letters', channel.subject, () => this.readQueue(channel, channels, deadline)),
-      ),
-      failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
-    ]);
+    const [services, queues, { delayed, count: delayedCount } = {}, schedules, growing, fullStorage] =
+      await Promise.all([
+        ofBroker(readServices),
+        inParallel(findDeadLetterChannels(channels), readConcurrency, (channel) =>
+          failures.attempt('dead-letters', channel.subject, () => this.readQueue(channel, channels, deadline)),
+        ),
+        failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
+        ofBroker(() => this.scheduleState.get(reuseMs, () => readSchedulesOfOffline(session, channels))),
+        ofBroker(async () => this.growth.findGrowing(await session.channels(), channels, readTime)),
+        // A broker that is down is reported by the other sources.
+        this.storageState.get(reuseMs, () => this.storage.findFull()).catch(() => undefined),
+      ]);
     return {
-      ...{ server, channels, pauses: new Map(), delayed, delayedCount, isConnected: true },
+      ...{ server, pauses: new Map(), delayed, delayedCount, schedules, growing, fullStorage, isConnected: true },
       ...services,
+      channels: channels.map((channel) => ({
+        ...channel,
+        subscriptions: channel.subscriptions.map((one) => correctOffline(one, services?.instances)),
+      })),
       queues: queues.filter((queue) => queue !== undefined),
     };
   }

@@ -7,6 +7,7 @@ import type { FailingEvent } from '../../core/failing-events.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { findControl } from '../pauses/control-channel.js';
 import { formatAge } from '../shared/format.js';
+import { findProblems, splitProblem } from './reported-problems.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** Events that are past `maxDeliveries` and still unacked. */
@@ -18,14 +19,27 @@ export function checkFailing(snapshot: Snapshot): Observation[] {
   });
 }
 
-/** Events that have been failing for minutes, and have deliveries left. */
+/** Events that have deliveries left, and wait in backoff or have been failing for long. */
 export function checkRetrying(snapshot: Snapshot): Observation[] {
-  const isOld = (event: FailingEvent): boolean => getKind(event) === 'retrying' && (event.forMs ?? 0) >= longFailureMs;
-  return groupEvents(snapshot, isOld).map((events) => {
-    const [{ sequence, forMs = 0, error }] = events;
-    const finding = `event ${sequence} has been failing for ${formatAge(forMs)} (${error})`;
-    return toObservation(events, finding + describeOthers(events, 'so have'), adviseOnFailure(snapshot, events[0]));
+  const isWanted = (event: FailingEvent): boolean =>
+    getKind(event) === 'retrying' && (event.isStalled === true || (event.forMs ?? Infinity) >= longFailureMs);
+  return groupEvents(snapshot, isWanted).map((events) => {
+    const [{ service, subject, pattern = subject, sequence, forMs, error }] = events;
+    const { length } = events;
+    const count = Math.max(length, countFailing(snapshot, service, pattern));
+    const finding =
+      forMs === undefined
+        ? `${plural(count, 'event waits', 'events wait')} for another attempt (${error})`
+        : `event ${sequence} has been failing for ${formatAge(forMs)} (${error})${describeOthers(events, 'so have')}`;
+    return toObservation(events, finding, adviseOnFailure(snapshot, events[0]));
   });
+}
+
+/** Instances list only some of their failing events, but count all. */
+export function countFailing({ instances = [] }: Snapshot, service: string, subject: string): number {
+  return instances
+    .flatMap(({ handlers = [] }) => handlers)
+    .reduce((sum, one) => sum + (one.service === service && one.subject === subject ? one.failing : 0), 0);
 }
 
 /** Handlers that do not return and that `findStall()` leaves out, such as those of parked and replayed events. */
@@ -33,24 +47,40 @@ export function checkHanging(snapshot: Snapshot): Observation[] {
   const isWanted = (event: FailingEvent): boolean =>
     getKind(event) === 'hanging' && (event.isStalled !== true || isEventAcked(snapshot, event));
   return groupEvents(snapshot, isWanted).map((events) =>
-    toObservation(events, describeHanging(events[0]) + describeOthers(events, 'so have'), hangingAdvice),
+    toObservation(events, describeHanging(events[0]) + describeOthers(events, 'so have'), { remedy: hangingAdvice }),
   );
 }
 
 /** Why a subscription makes no progress; `undefined` if it does. */
 export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): Observation | undefined {
   const { unacked, total } = subscription;
-  const blocking = findReported(snapshot, subscription).filter(({ isStalled }) => isStalled === true);
+  const reported = findReported(snapshot, subscription);
+  const blocking = reported.filter(({ isStalled }) => isStalled === true);
   const hanging = blocking.find(({ state }) => state === 'hanging');
   const [failing] = blocking;
   const start = `it makes no progress, with ${plural(total, 'event')} to handle`;
   if (hanging !== undefined)
-    return { finding: `${start}: ${describeHanging(hanging)}`, weight: total, remedy: hangingAdvice };
+    return {
+      finding: `${start}: ${describeHanging(hanging)}`,
+      weight: total,
+      remedy: hangingAdvice,
+      ...toEvent(hanging),
+    };
   // A single failing event holds nothing up, and has rules of its own.
   if (failing !== undefined && total > 1) {
     const finding = `${start}: event ${failing.sequence} keeps failing (${failing.error})`;
-    return { finding, weight: total, remedy: adviseOnFailure(snapshot, failing) };
+    return { finding, weight: total, ...adviseOnFailure(snapshot, failing), ...toEvent(failing) };
   }
+  // Nor do deferred events while no other event waits. Another instance may have acked the event since.
+  const stall = findProblems(snapshot, subscription).find(
+    ({ kind, sequence = 0 }) =>
+      kind === 'stall' &&
+      !isAcked(subscription, sequence) &&
+      (subscription.behind > 0 || !reported.some((event) => event.sequence === sequence)),
+  );
+  const named = reported.find(({ sequence }) => sequence === stall?.sequence);
+  if (stall !== undefined)
+    return { ...splitProblem(stall.text, 'read its log'), weight: total, ...(named && toEvent(named)) };
   if (snapshot.stuck?.has(subscription) !== true) return undefined;
   return {
     finding: `it gets nothing new: ${plural(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,
@@ -103,8 +133,14 @@ export function isSubscriptionFor(subscription: SubscriptionFacts, event: Failin
   return getServiceName(subscription) === event.service && filter === (event.pattern ?? event.subject);
 }
 
-function toObservation([{ subject, service }]: EventGroup, finding: string, remedy: string): Observation {
-  return { subject, service, finding, remedy };
+function toObservation([event]: EventGroup, finding: string, remedy: Remedy): Observation {
+  return { subject: event.subject, service: event.service, finding, ...remedy, ...toEvent(event) };
+}
+
+type Remedy = Pick<Observation, 'remedy' | 'advice'>;
+
+function toEvent({ subject, sequence }: FailingEvent): Pick<Observation, 'event'> {
+  return { event: { subject, sequence } };
 }
 
 function describeOthers({ length }: EventGroup, verb: string): string {
@@ -115,8 +151,9 @@ function describeHanging({ handler = 'its handler', sequence, forMs = 0 }: Faili
   return `event ${sequence} has been running in ${handler} for ${formatAge(forMs)}`;
 }
 
-function adviseOnFailure(snapshot: Snapshot, { service, subject, sequence, canDeadLetter }: FailingEvent): string {
-  if (!canDeadLetter) return 'fix the handler, or give it the option deadLetter';
+function adviseOnFailure(snapshot: Snapshot, { service, subject, sequence, canDeadLetter }: FailingEvent): Remedy {
+  if (!canDeadLetter) return { remedy: 'fix the handler, or give it the option deadLetter' };
   const add = deadLetterCommand(subject, service, sequence, getServiceFlags(snapshot, service));
-  return `fix what the handler depends on, or if the event itself is bad: ${add}`;
+  const start = 'fix what the handler depends on, or if the event itself is bad';
+  return { remedy: `${start}: ${add}`, advice: `${start}, dead-letter it` };
 }

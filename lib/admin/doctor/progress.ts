@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { stallLimitMs } from '../../core/problems.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { ignoreUnavailable } from '../shared/session.js';
+import { toKey } from './snapshot.js';
 
 /**
  * Finds stalls from the broker's counters alone, for services that do not report their own: other clients, earlier
@@ -53,9 +53,4 @@ function isBlocked(subscription: SubscriptionFacts): boolean {
 /** JetStream also sends new events when an ack wait expires, so only acks count there. */
 function toPosition({ handledUpTo, lastSent, unacked }: SubscriptionFacts): string {
   return handledUpTo === undefined ? `${lastSent}/${unacked}` : String(handledUpTo);
-}
-
-function toKey(subscription: SubscriptionFacts): string {
-  const { subject, durableName, clientId } = subscription;
-  return JSON.stringify([subject, getServiceName(subscription), durableName, clientId]);
 }

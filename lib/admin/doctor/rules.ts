@@ -8,10 +8,11 @@ import { formatShellCommand, formatShellOption, resumeCommand } from '../../core
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';
-import { isControlSubject, isToolReader } from '../shared/internal-subscriptions.js';
+import { isControlSubject, isInternal, isToolReader } from '../shared/internal-subscriptions.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
-import { findPause } from './snapshot.js';
+import { checkHealth, findProblems } from './reported-problems.js';
+import { findPause, isPaused, nearLimit, toKey } from './snapshot.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 import {
   checkFailingParked,
@@ -24,55 +25,63 @@ import {
 
 /** All findings: errors first, and the worst of each rule first. */
 export function examine(snapshot: Snapshot): Finding[] {
-  const found = Object.entries(doctorRules).flatMap(([rule, { severity, check }]) =>
+  const found = Object.entries(doctorRules).flatMap(([rule, { severity, title, check }]) =>
     check(snapshot)
       .sort((one, other) => (other.weight ?? 0) - (one.weight ?? 0))
-      .map(({ weight: _, ...finding }) => ({ severity, rule, ...finding })),
+      .map(({ weight: _, ...finding }) => ({ severity, rule, title, ...finding })),
   );
-  return (['error', 'warning', 'info'] as const).flatMap((wanted) =>
-    found.filter(({ severity }) => severity === wanted),
-  );
+  const named = new Set<string>();
+  // Several rules may apply to one event, and the most severe stands for all.
+  const isNew = ({ service, event }: Finding): boolean =>
+    event === undefined || named.size < named.add(JSON.stringify([service, event])).size;
+  return (['error', 'warning', 'info'] as const)
+    .flatMap((wanted) => found.filter(({ severity }) => severity === wanted))
+    .filter(isNew);
 }
 
 interface Rule {
   readonly severity: Finding['severity'];
+  readonly title: string;
   /** One line for docs/doctor-rules.md, which `npm run docs:options` generates. */
   readonly description: string;
   readonly check: (snapshot: Snapshot) => Observation[];
 }
 
-/** The fraction of a limit at which a finding is reported. */
-const nearLimit = 0.8;
 const fewFilesLeft = 0.9;
 
 /** Scripts rely on the names and severities. */
 export const doctorRules: Readonly<Record<string, Rule>> = {
   'outbox-refused': {
     severity: 'error',
+    title: 'Outbox event refused',
     description: 'The broker refuses an event in an outbox, which blocks later events of its key.',
     check: checkRefusedOutbox,
   },
 
   'outbox-stalled': {
     severity: 'error',
+    title: 'Outbox stalled',
     description: 'An event has waited in an outbox for too long.',
     check: checkStalledOutbox,
   },
 
   'outbox-unserved': {
     severity: 'warning',
+    title: 'Outbox without a relay',
     description: 'An outbox has events of a service whose relay has stopped, as after a rename.',
     check: checkUnservedOutbox,
   },
 
   'outbox-relay-unknown': {
     severity: 'info',
+    title: 'Outbox without a known relay',
     description: 'An outbox has events of a service that was renamed, or runs a release without heartbeats.',
     check: checkUnknownRelay,
   },
 
   'not-the-leader': {
     severity: 'warning',
+    title: 'Not the leader',
     description: 'The monitored STAN server is not the leader of its cluster.',
     check: ({ server }) =>
       when(server?.role !== undefined && server.role !== 'Leader', {
@@ -83,6 +92,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   away: {
     severity: 'error',
+    title: 'Servers down',
     description: 'All servers that hold a JetStream stream or consumer are down.',
     check: ({ unavailable }) =>
       unavailable.map((what) => ({
@@ -93,24 +103,28 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'delayed-events-undelivered': {
     severity: 'error',
+    title: 'Delayed events overdue',
     description: 'Delayed events do not reach their stream when they are due.',
     check: checkDelayed('undelivered'),
   },
 
   'delayed-events-unprotected': {
     severity: 'warning',
+    title: 'Delayed events at risk',
     description: 'A server failure could lose delayed events that are due.',
     check: checkDelayed('unprotected'),
   },
 
   'delayed-events-full': {
     severity: 'warning',
+    title: 'No room for delayed events',
     description: 'The stream of delayed events is nearly full, so new ones are rejected.',
     check: checkDelayed('full'),
   },
 
   standby: {
     severity: 'warning',
+    title: 'Standby server',
     description: 'The monitored STAN server is the standby of its fault-tolerance group.',
     check: ({ server }) =>
       when(server?.state === 'FT_STANDBY', {
@@ -121,6 +135,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'memory-store': {
     severity: 'warning',
+    title: 'Events only in memory',
     description: 'The STAN server keeps all events in memory.',
     check: ({ server }) =>
       when(server?.storeType === 'MEMORY', {
@@ -131,6 +146,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'few-files-left': {
     severity: 'error',
+    title: 'Few file descriptors left',
     description: 'The STAN server uses 90 % of its file descriptors.',
     check: ({ server: { open_fds: open = 0, max_fds: max = 0 } = {} }) =>
       when(max > 0 && open >= max * fewFilesLeft, {
@@ -141,6 +157,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'many-channels': {
     severity: 'warning',
+    title: 'Few channels left',
     description: 'The STAN server uses 80 % of its channel limit.',
     check: ({ server: { channels = 0, maxChannels = 0 } = {} }) =>
       when(maxChannels > 0 && channels >= maxChannels * nearLimit, {
@@ -151,6 +168,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'events-lost': {
     severity: 'error',
+    title: 'Events lost',
     description: 'Retention limits dropped events before a service got them.',
     check: perSubscription(({ lost }) =>
       lost > 0
@@ -166,6 +184,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'events-about-to-be-lost': {
     severity: 'error',
+    title: 'Events about to be lost',
     description: 'A channel is near its limit, and a service has not got its oldest events.',
     check: perSubscription(({ behind, isDurable, lastSent }, channel) => {
       const { share } = getUsage(channel);
@@ -182,6 +201,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'channel-near-limit': {
     severity: 'warning',
+    title: 'Channel nearly full',
     description: 'A channel uses 80 % of its limit of events or bytes.',
     check: ({ channels }) =>
       channels.flatMap((channel) => {
@@ -197,6 +217,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'memory-stream': {
     severity: 'info',
+    title: 'Stream only in memory',
     description: 'A JetStream stream keeps its events in memory.',
     check: ({ channels }) =>
       oncePerStream(channels).flatMap(({ subject, stream = subject, isInMemory = false, replicas = 1 }) =>
@@ -210,6 +231,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'single-replica': {
     severity: 'info',
+    title: 'Single replica',
     description: 'A stream in a JetStream cluster has one replica.',
     check: ({ channels }) =>
       oncePerStream(channels).flatMap(({ subject, stream = subject, replicas }) =>
@@ -217,28 +239,46 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
           subject,
           finding: `its stream "${stream}" has one replica in a cluster`,
           remedy: `it is unavailable while that server is down: ${formatShellCommand('nats stream edit', [stream], ['--replicas 3'])}`,
+          advice: 'it is unavailable while that server is down: give it three replicas',
         }),
       ),
   },
 
   'no-limits': {
     severity: 'info',
-    description: 'A JetStream stream keeps every event, so it grows until the disk is full.',
-    check: ({ server, channels, deadLetters }) =>
-      oncePerStream(withoutOwnChannels(channels, deadLetters)).flatMap((channel) => {
-        const { subject, isView, bytesPerDay } = channel;
-        const growth = bytesPerDay === undefined ? '' : `, and grows by ${formatBytes(bytesPerDay)} a day`;
-        return when(server === undefined && isView !== true && !hasLimits(channel), {
-          subject,
-          weight: bytesPerDay ?? 0,
-          finding: `its stream keeps every event${growth}`,
-          remedy: 'if old events may be dropped, give it a max_age or max_bytes before the disk is full',
-        });
-      }),
+    title: 'Streams without limits',
+    description: 'JetStream streams keep every event, so they grow until the disk is full.',
+    check: ({ server, channels, deadLetters }) => {
+      const unlimited = oncePerStream(withoutOwnChannels(channels, deadLetters))
+        .filter((channel) => channel.isView !== true && !hasLimits(channel))
+        .sort((one, other) => (other.bytesPerDay ?? 0) - (one.bytesPerDay ?? 0));
+      const [fastest] = unlimited;
+      if (server !== undefined || fastest === undefined) return [];
+      const { subject, bytesPerDay } = fastest;
+      const growth = bytesPerDay === undefined ? '' : `, and grows by ${formatBytes(bytesPerDay)} a day`;
+      const others =
+        unlimited.length > 1
+          ? `; ${plural(unlimited.length - 1, 'more stream has', 'more streams have')} no limits`
+          : '';
+      const remedy = 'if old events may be dropped, give it a max_age or max_bytes before the disk is full';
+      return [{ subject, finding: `its stream keeps every event${growth}${others}`, remedy }];
+    },
+  },
+
+  'storage-full': {
+    severity: 'warning',
+    title: 'Storage nearly full',
+    description: 'A JetStream account, or a server outside a cluster, uses 80 % of its storage.',
+    check: ({ fullStorage = [] }) =>
+      fullStorage.map((finding) => ({
+        finding,
+        remedy: 'once it is full, every publish is refused: raise the limit, or give streams a max_age or max_bytes',
+      })),
   },
 
   'loss-unknown': {
     severity: 'info',
+    title: 'Losses not counted',
     description: 'A stream has limits and several subjects, so lost events cannot be counted.',
     check: ({ channels }) =>
       oncePerStream(channels).flatMap((channel) =>
@@ -252,6 +292,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   offline: {
     severity: 'error',
+    title: 'Service down',
     description: 'A durable has events to handle, and no instance reads it.',
     check: perSubscription((subscription, channel, service, snapshot) => {
       if (!isAbandoned(snapshot, subscription) || renamedTo(channel, service) !== undefined) return undefined;
@@ -262,12 +303,36 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         remedy:
           `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
           `otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
+        advice: `start the service${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
       };
     }),
   },
 
+  'schedule-missed': {
+    severity: 'warning',
+    title: 'Job is not running',
+    description: 'A `@StanCron` job has missed a due time, because no instance of its service runs.',
+    check: perSubscription((subscription, _channel, _service, snapshot) => {
+      const dueAt = findMissedRun(snapshot, subscription);
+      if (dueAt === undefined) return undefined;
+      return { finding: `it is offline, and has missed its run at ${formatTime(dueAt)}`, remedy: 'start the service' };
+    }),
+  },
+
+  stopped: {
+    severity: 'info',
+    title: 'Service stopped',
+    description: 'No instance reads a durable, which has no events to handle yet.',
+    check: perSubscription((subscription, _channel, _service, snapshot) =>
+      isIdleOffline(snapshot, subscription) && findMissedRun(snapshot, subscription) === undefined
+        ? { finding: 'it is offline, with no events to handle yet', remedy: 'start the service, unless it is retired' }
+        : undefined,
+    ),
+  },
+
   renamed: {
     severity: 'warning',
+    title: 'Events left under an old name',
     description: 'Like `offline`, but the same name with a version suffix, such as `orders-v2`, reads the subject.',
     check: perSubscription((subscription, channel, service, snapshot) => {
       const { total } = subscription;
@@ -284,23 +349,26 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   paused: {
     severity: 'info',
+    title: 'Paused',
     description: 'A paused subject has events to handle.',
     check: perSubscription((subscription, { subject }, service, snapshot) => {
-      const { total, pausedUntil } = subscription;
+      const { total } = subscription;
       const pause = findPause(snapshot, subscription);
-      if (total === 0 || (pause === undefined && pausedUntil === undefined)) return undefined;
+      if (total === 0 || !isPaused(snapshot, subscription)) return undefined;
       const by = pause === undefined ? '' : ` by ${pause.by}`;
       const until = pause?.until === undefined ? '' : ` until ${formatTime(pause.until)}`;
       return {
         weight: total,
         finding: `it is paused${by}${until}, with ${plural(total, 'event')} to handle`,
         remedy: resumeCommand(subject, service, getServiceFlags(snapshot, service)),
+        advice: 'resume it when the cause of the pause is fixed',
       };
     }),
   },
 
   'group-without-durable': {
     severity: 'warning',
+    title: 'Group is not durable',
     description: 'A queue group has no durable name, so it misses events while no member runs.',
     check: perSubscription(({ isDurable, queueGroup }) =>
       !isDurable && queueGroup !== undefined
@@ -314,6 +382,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'members-differ': {
     severity: 'warning',
+    title: 'Members differ',
     description: 'The members of a queue group differ in `maxInFlight` or `ackWaitMs`.',
     check: perSubscription(({ readers }) => {
       const online = readers.filter(({ isOffline }) => !isOffline);
@@ -328,12 +397,14 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   'one-name-for-two': {
     severity: 'warning',
+    title: 'Two services share a name',
     description: "Two different services share a queue group, and take each other's events.",
     check: checkNameClashes,
   },
 
   'forgets-too-early': {
     severity: 'warning',
+    title: 'Age limit too short',
     description: 'An age limit deletes dead letters or pauses.',
     check: ({ server, channels, deadLetters }) =>
       channels.flatMap(({ subject, limits: { maxAgeMs }, maxIdleMs = 0 }) => {
@@ -355,42 +426,73 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
 
   stalled: {
     severity: 'error',
+    title: 'Stalled',
     description: 'A running service has events to handle, and acks none.',
     check: perSubscription((subscription, _channel, _service, snapshot) => findStall(snapshot, subscription)),
   },
 
+  unhealthy: {
+    severity: 'warning',
+    title: 'Health is degraded',
+    description: 'The health check of a running instance reports a problem that no other rule covers.',
+    check: checkHealth,
+  },
+
+  'backlog-growing': {
+    severity: 'warning',
+    title: 'Backlog is growing',
+    description: 'A running service is more than an ack wait behind, and its backlog keeps growing.',
+    check: perSubscription((subscription, _channel, _service, snapshot) => {
+      const perSecond = snapshot.growing?.get(toKey(subscription));
+      if (perSecond === undefined || subscription.isOffline || isPaused(snapshot, subscription)) return undefined;
+      if (findStall(snapshot, subscription) !== undefined || findProblems(snapshot, subscription).length > 0)
+        return undefined;
+      return {
+        weight: subscription.total,
+        finding: `it has ${plural(subscription.total, 'event')} to handle, and about ${Math.ceil(perSecond * 60)} more each minute`,
+        remedy: 'events arrive faster than they are handled: add instances, or raise concurrency or the rate limit',
+      };
+    }),
+  },
+
   hanging: {
     severity: 'warning',
+    title: 'Handler hangs',
     description: 'A handler has been running for three ack waits on an acked event, such as a parked one.',
     check: checkHanging,
   },
 
   failing: {
     severity: 'warning',
+    title: 'Event keeps failing',
     description: 'An event is past `maxDeliveries` and still unacked.',
     check: checkFailing,
   },
 
   retrying: {
     severity: 'info',
-    description: 'An event has been failing for two minutes, and is still being retried.',
+    title: 'Events are being retried',
+    description: 'Events wait in backoff, or an event has been failing for two minutes and is still being retried.',
     check: checkRetrying,
   },
 
   'missing-version': {
     severity: 'warning',
+    title: 'Version missing',
     description: 'Events have been parked for a minute, because an earlier version has not arrived.',
     check: checkMissingVersions,
   },
 
   'parked-failing': {
     severity: 'warning',
+    title: 'Parked event fails',
     description: 'The next version of an entity has been parked for a minute, and its handler fails.',
     check: checkFailingParked,
   },
 
   'dead-letters': {
     severity: 'warning',
+    title: 'Dead letters',
     description: 'A queue has dead letters that were neither replayed nor dropped.',
     check: ({ deadLetters, typedFlags = [] }) =>
       [...deadLetters].flatMap(([subject, open]) =>
@@ -399,6 +501,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
           weight: open,
           finding: plural(open, 'open dead letter'),
           remedy: ['nestjs-stan dead-letters list', formatShellOption('subject', subject), ...typedFlags].join(' '),
+          advice: 'fix the cause, then replay them',
         }),
       ),
   },
@@ -468,7 +571,19 @@ function perSubscription(check: SubscriptionCheck): Rule['check'] {
 /** True for an offline durable with a backlog, unless a running service has paused the subject. */
 function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
   const { isDurable, isOffline, total } = subscription;
-  return isDurable && isOffline && total > 0 && findPause(snapshot, subscription) === undefined;
+  return isDurable && isOffline && total > 0 && findPause(snapshot, subscription)?.isHeld !== true;
+}
+
+function isIdleOffline(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+  const { isOffline, total } = subscription;
+  return isOffline && total === 0 && !isInternal(subscription) && !isPaused(snapshot, subscription);
+}
+
+/** If another service publishes the due times, a backlog builds up instead, which `offline` reports. */
+function findMissedRun(snapshot: Snapshot, subscription: SubscriptionFacts): string | undefined {
+  const dueAt = snapshot.schedules?.get(toKey(subscription))?.nextDueAt ?? '';
+  const isMissed = isIdleOffline(snapshot, subscription) && Date.parse(dueAt) < (snapshot.reportedAtMs ?? Date.now());
+  return isMissed ? dueAt : undefined;
 }
 
 /** `forget` rejects a whole service while it reads anything. */

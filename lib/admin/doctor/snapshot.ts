@@ -1,14 +1,14 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
-import type { FailingEvent } from '../../core/failing-events.js';
+import type { FailingEvent, RunningInstance } from '../../core/failing-events.js';
 import type { GroupHandlers } from '../../core/group-members.js';
+import type { CronInfo } from '../../core/handler-timing.js';
 import type { OutboxStats } from '../../core/outbox-store.js';
 import type { ParkedEntity } from '../../core/store-admin.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import type { Serverz } from '../../monitoring/index.js';
 import type { Finding } from '../api/overview.js';
-import type { InstanceReports } from '../shared/instances.js';
 
 /** The input of the doctor's rules. */
 export interface Snapshot {
@@ -19,8 +19,14 @@ export interface Snapshot {
   readonly unavailable: readonly string[];
   /** Open dead letters by subject. */
   readonly deadLetters: ReadonlyMap<string, number>;
-  /** Pauses of running services that have an offline durable. */
-  readonly pauses: ReadonlyMap<string, readonly StanPause[]>;
+  /** Pauses of the services that have an offline durable. */
+  readonly pauses: ReadonlyMap<string, readonly StoredPause[]>;
+  /** The schedules of offline durables. `nextDueAt` is in the past if a run was missed. */
+  readonly schedules?: ReadonlyMap<string, CronInfo> | undefined;
+  /** By how many events a second each backlog grows, if it keeps growing. */
+  readonly growing?: ReadonlyMap<string, number> | undefined;
+  /** The JetStream storage that is nearly full. */
+  readonly fullStorage?: readonly string[] | undefined;
   /** The flags for the commands that remedies suggest. */
   readonly typedFlags?: readonly string[] | undefined;
   readonly databaseFlags?: readonly string[] | undefined;
@@ -28,7 +34,8 @@ export interface Snapshot {
   readonly members?: readonly GroupHandlers[] | undefined;
   /** What running instances report. */
   readonly failing?: readonly FailingEvent[] | undefined;
-  readonly instances?: InstanceReports['instances'] | undefined;
+  readonly instances?: readonly RunningInstance[] | undefined;
+  readonly reportedAtMs?: number | undefined;
   /** Subscriptions whose instances do not report, and that the broker shows as blocked and not moving. */
   readonly stuck?: ReadonlySet<SubscriptionFacts> | undefined;
   readonly delayed?: readonly DelayedEventsProblem[] | undefined;
@@ -56,9 +63,25 @@ export interface OutboxSnapshot extends OutboxStats {
   readonly relay?: 'running' | 'stopped' | 'unreadable' | undefined;
 }
 
-/** What a rule has found. `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */
-export type Observation = Omit<Finding, 'severity' | 'rule'> & { readonly weight?: number };
+/** The fraction of a limit at which a finding is reported. */
+export const nearLimit = 0.8;
 
-export function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts): StanPause | undefined {
+/** What a rule has found. `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */
+export type Observation = Omit<Finding, 'severity' | 'rule' | 'title'> & { readonly weight?: number };
+
+/** `isHeld`: an instance is running, so the pause is why the durable is offline. */
+export type StoredPause = StanPause & { readonly isHeld: boolean };
+
+export function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts): StoredPause | undefined {
   return pauses.get(getServiceName(subscription))?.find(({ subject }) => subject === subscription.subject);
+}
+
+export function isPaused(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+  return subscription.pausedUntil !== undefined || findPause(snapshot, subscription)?.isHeld === true;
+}
+
+/** Identifies a subscription from one snapshot to the next. */
+export function toKey(subscription: SubscriptionFacts): string {
+  const { subject, durableName, clientId } = subscription;
+  return JSON.stringify([subject, getServiceName(subscription), durableName, clientId]);
 }

@@ -11,7 +11,7 @@ export function checkRefusedOutbox(snapshot: Snapshot): Observation[] {
     .map(({ service, refused, waiting, error = 'none' }) => ({
       service,
       finding: `the outbox has ${plural(refused, 'refused event')} and ${waiting} waiting; the oldest refusal: ${error}`,
-      remedy: `fix the cause, or discard the event; to list them: ${toListCommand(snapshot, service)}`,
+      ...withListCommand('fix the cause, or discard the event', snapshot, service),
     }));
 }
 
@@ -22,7 +22,7 @@ export function checkStalledOutbox(snapshot: Snapshot): Observation[] {
     .map(({ service, waiting, oldestMs }) => ({
       service,
       finding: `${waiting === 1 ? 'an event' : `the oldest of ${waiting} events`} in the outbox has waited for ${formatAge(oldestMs)}`,
-      remedy: `check that the service is running and can reach the broker; to list them: ${toListCommand(snapshot, service)}`,
+      ...withListCommand('check that the service is running and can reach the broker', snapshot, service),
     }));
 }
 
@@ -42,15 +42,22 @@ function describeUnserved(snapshot: Snapshot, state: 'stopped' | undefined, caus
     .map(({ service, waiting, refused, later }) => ({
       service,
       finding: `the outbox has ${plural(waiting + refused + later, 'event')} (${later} delayed), but ${cause}`,
-      remedy:
-        'start the service; if it was renamed, run it under this name until they are published, or move them as ' +
-        `docs/outbox.md describes; to list them: ${toListCommand(snapshot, service)}`,
+      ...withListCommand(renameAdvice, snapshot, service),
     }));
 }
 
+const renameAdvice =
+  'start the service; if it was renamed, run it under this name until they are published, or move them as ' +
+  'docs/outbox.md describes';
+
 /** The URL is left out because it may contain a password. */
-function toListCommand({ databaseFlags = ['--database URL'] }: Snapshot, service: string): string {
-  return ['nestjs-stan outbox list', ...databaseFlags, formatShellOption('service', service)].join(' ');
+function withListCommand(
+  advice: string,
+  { databaseFlags = ['--database URL'] }: Snapshot,
+  service: string,
+): Pick<Observation, 'remedy' | 'advice'> {
+  const command = ['nestjs-stan outbox list', ...databaseFlags, formatShellOption('service', service)].join(' ');
+  return { remedy: `${advice}; to list them: ${command}`, advice };
 }
 
 export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
@@ -69,6 +76,7 @@ export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
         remedy:
           `publish ${it} again, or replay ${it} from the dead letters; to continue without ever handling ${it}, ` +
           `skip ${it} in the dashboard or with StanAdmin: parked.skip(${JSON.stringify(skip)})`,
+        advice: `publish ${it} again, or replay ${it} from the dead letters; skip ${it} only as a last resort`,
       };
     },
   );
@@ -84,6 +92,7 @@ export function checkFailingParked({ parked = [] }: Snapshot): Observation[] {
       remedy:
         'fix the handler; if the event itself is bad, delete it by skipping it in the dashboard or with ' +
         `StanAdmin: parked.skip(${JSON.stringify({ service: consumer, stream, key, upTo: version })})`,
+      advice: 'fix the handler and retry the event; skip it only if the event itself is bad',
     }),
   );
 }

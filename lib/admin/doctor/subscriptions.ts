@@ -1,13 +1,22 @@
 import { getServiceName } from '../../core/channel-info.js';
-import type { SubscriptionFacts } from '../../core/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
+import { maxReportedPerHandler } from '../../core/failing-events.js';
+import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/failing-events.js';
 import { parseHandlerTiming } from '../../core/handler-timing.js';
 import { inParallel } from '../../core/in-parallel.js';
-import type { ServiceLag, SubscriptionOverview, SubscriptionState } from '../api/overview.js';
+import type {
+  FailingEventInfo,
+  ServiceLag,
+  SubscriptionInstance,
+  SubscriptionOverview,
+  SubscriptionState,
+} from '../api/overview.js';
 import { toPauseEnd } from '../pauses/list-pauses.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import type { ReadEventTime } from './event-times.js';
-import { findReported, findStall } from './failing-events.js';
-import { findPause } from './snapshot.js';
+import { countFailing, findReported, findStall } from './failing-events.js';
+import { filterByOwner, findProblems } from './reported-problems.js';
+import { findPause, isPaused, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
 
 /**
@@ -19,49 +28,115 @@ export async function describeSubscriptions(
   readTime: ReadEventTime | undefined,
 ): Promise<SubscriptionOverview[]> {
   const controls = new Set(snapshot.instances?.map(({ control }) => control));
-  const rows = snapshot.channels
+  const timings = snapshot.instances?.flatMap(({ timings = [] }) => timings) ?? [];
+  const listed = snapshot.channels
     .filter(({ subject }) => !controls.has(subject))
-    .flatMap((channel) =>
-      channel.subscriptions
-        .filter((subscription) => !isInternal(subscription))
-        .map((subscription) => ({ channel, subscription, state: getState(snapshot, subscription) })),
-    )
-    .sort(
-      (one, other) =>
-        worstFirst.indexOf(one.state) - worstFirst.indexOf(other.state) ||
-        other.subscription.total - one.subscription.total,
-    );
-  const reported = snapshot.instances?.flatMap(({ timings = [] }) => timings) ?? [];
+    .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))
+    .filter(({ subscription }) => !isInternal(subscription));
+  const rows = await inParallel(listed, 8, async ({ channel, subscription }) => {
+    const lag = toServiceLag(subscription, snapshot.instances);
+    const reported = timings.find(({ service, subject }) => service === lag.service && subject === lag.subject);
+    const cron = subscription.isOffline ? snapshot.schedules?.get(toKey(subscription)) : undefined;
+    const timing = { ...(cron !== undefined && { cron }), ...parseHandlerTiming(reported?.timing) };
+    const instances = listInstances(subscription, snapshot.instances);
+    const events = findReported(snapshot, subscription);
+    const counted = events.length === 0 ? 0 : Math.max(events.length, countFailing(snapshot, lag.service, lag.subject));
+    const deferred =
+      timing.backoffMs === undefined ? 0 : await countDeferred(channel, subscription, instances, readTime);
+    const failing = Math.min(lag.unacked, Math.max(counted, deferred));
+    const failingEvents = events.slice(0, maxReportedPerHandler).map((event) => toFailingEventInfo(event, snapshot));
+    const received = channel.isShared === true ? (subscription.deliveries ?? 0) + lag.behind : channel.lastSequence;
+    const state = getState(snapshot, subscription, failing);
+    return {
+      channel,
+      subscription,
+      state,
+      details: { ...lag, ...timing, instances, failing, failingEvents, received },
+    };
+  });
+  rows.sort(
+    (one, other) =>
+      worstFirst.indexOf(one.state) - worstFirst.indexOf(other.state) ||
+      other.subscription.total - one.subscription.total,
+  );
   const dated = new Set(rows.filter(({ subscription }) => subscription.behind > 0).slice(0, maxDatedRows));
   return inParallel(rows, 8, async (row) => {
-    const { channel, subscription, state } = row;
+    const { channel, subscription, state, details } = row;
     const sequence = Math.max(subscription.lastSent + 1, channel.firstSequence);
     const oldest = dated.has(row) && channel.isView !== true ? await readTime?.(channel, sequence) : undefined;
     const { pausedUntil } = subscription;
     const stored = findPause(snapshot, subscription);
     const onServer = pausedUntil === undefined ? undefined : { until: toPauseEnd(pausedUntil) };
     const pause = stored === undefined ? onServer : { by: stored.by, at: stored.at, until: stored.until };
-    const lag = toServiceLag(subscription);
-    const { timing } =
-      reported.find(({ service, subject }) => service === lag.service && subject === lag.subject) ?? {};
-    return { ...lag, ...parseHandlerTiming(timing), state, oldestAt: oldest?.toISOString(), pause };
+    return { ...details, state, oldestAt: oldest?.toISOString(), pause };
   });
 }
 
-export function toServiceLag(subscription: SubscriptionFacts): ServiceLag {
-  const { subject, behind, unacked, members, isOffline: offline, lost } = subscription;
+/** JetStream shows no reader while an instance is too busy to pull, but that instance still replies. */
+export function correctOffline(
+  subscription: SubscriptionFacts,
+  running: Snapshot['instances'] = [],
+): SubscriptionFacts {
+  const { isOffline, unacked, deliveries } = subscription;
+  if (!isOffline || unacked === 0 || deliveries === undefined) return subscription;
+  const isRead = filterByOwner(running, subscription).some(
+    (one) => findHandler(one, subscription)?.isReceiving === true,
+  );
+  return isRead ? { ...subscription, isOffline: false, members: 1 } : subscription;
+}
+
+function findHandler({ handlers = [] }: RunningInstance, subscription: SubscriptionFacts): ReportedHandler | undefined {
+  return handlers.find(
+    ({ service, subject }) => subject === subscription.subject && service === getServiceName(subscription),
+  );
+}
+
+/** JetStream does not count members, so the instances that have replied are counted. */
+export function toServiceLag(subscription: SubscriptionFacts, running: Snapshot['instances']): ServiceLag {
+  const { subject, behind, unacked, isOffline: offline, lost } = subscription;
+  const isCounted = offline || subscription.deliveries === undefined;
+  const members = Math.max(subscription.members, isCounted ? 0 : listInstances(subscription, running).length);
   return { subject, service: getServiceName(subscription), behind, unacked, members, offline, lost };
+}
+
+function listInstances(subscription: SubscriptionFacts, running: Snapshot['instances'] = []): SubscriptionInstance[] {
+  return filterByOwner(running, subscription).flatMap((instance) => {
+    const { clientId = '' } = instance;
+    const own = findHandler(instance, subscription);
+    if (own === undefined) return [];
+    return { clientId, handler: own.handler, running: own.running, waiting: own.waiting, failing: own.failing };
+  });
+}
+
+/** A restart makes instances forget the events in backoff. Those are the old unacked events that no instance holds. */
+async function countDeferred(
+  channel: ChannelInfo,
+  { behind, unacked, handledUpTo, readers }: SubscriptionFacts,
+  instances: readonly SubscriptionInstance[],
+  readTime: ReadEventTime | undefined,
+): Promise<number> {
+  const count = instances.reduce((rest, { running, waiting }) => rest - running - waiting, unacked);
+  if (count <= 0 || behind > 0 || handledUpTo === undefined || instances.length === 0) return 0;
+  const oldest = await readTime?.(channel, handledUpTo + 1);
+  return oldest !== undefined && Date.now() - oldest.getTime() > (readers[0]?.ackWaitMs ?? 0) ? count : 0;
+}
+
+function toFailingEventInfo(event: FailingEvent, { reportedAtMs = Date.now() }: Snapshot): FailingEventInfo {
+  const { subject, sequence, state = 'failing', error, deliveries, maxDeliveries, retryInMs, canDeadLetter } = event;
+  // `toJSON()` returns null for a time that cannot be represented.
+  const retryAt = (retryInMs === undefined ? null : new Date(reportedAtMs + retryInMs).toJSON()) ?? undefined;
+  return { subject, sequence, state, error, deliveries, maxDeliveries, retryAt, canDeadLetter };
 }
 
 const worstFirst: readonly SubscriptionState[] = ['losing', 'stalled', 'offline', 'failing', 'paused', 'behind', 'ok'];
 const maxDatedRows = 20;
 
-function getState(snapshot: Snapshot, subscription: SubscriptionFacts): SubscriptionState {
-  const { lost, pausedUntil, isOffline, behind } = subscription;
+function getState(snapshot: Snapshot, subscription: SubscriptionFacts, failing: number): SubscriptionState {
+  const { lost, isOffline, behind } = subscription;
   if (lost > 0) return 'losing';
-  if (pausedUntil !== undefined || findPause(snapshot, subscription) !== undefined) return 'paused';
+  if (isPaused(snapshot, subscription)) return 'paused';
   if (findStall(snapshot, subscription) !== undefined) return 'stalled';
   if (isOffline) return 'offline';
-  if (findReported(snapshot, subscription).length > 0) return 'failing';
+  if (failing > 0 || findProblems(snapshot, subscription).some(({ kind }) => kind !== 'stall')) return 'failing';
   return behind > 0 ? 'behind' : 'ok';
 }

@@ -1,22 +1,30 @@
 import { getServiceName } from '../../core/channel-info.js';
-import type { ChannelInfo, ChannelLimitInfo } from '../../core/channel-info.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { nsPerMs } from '../../core/clock.js';
+import { getPublishingSchedule, parseCronEvent } from '../../core/cron/cron-event.js';
+import { CronSchedule } from '../../core/cron/cron-schedule.js';
+import { parseSchedules } from '../../core/cron/stored-schedules.js';
 import { activePauses } from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
+import type { LastEvent } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
+import type { CronInfo } from '../../core/handler-timing.js';
 import { inParallel } from '../../core/in-parallel.js';
+import { getSchedulesSubject } from '../../core/options/service.js';
 import { inspectDelayedEvents } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import { countSchedules } from '../../drivers/jetstream/delayed/list-schedules.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { getChannelLimits } from '../../monitoring/channel-limits.js';
 import { findControl, isFollowed, readPauses } from '../pauses/control-channel.js';
-import { readConcurrency } from '../shared/channel-reader.js';
+import { readConcurrency, readTimeouts } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
 import type { Failures } from '../shared/failures.js';
+import { toIsoTime } from '../shared/format.js';
+import { isInternal } from '../shared/internal-subscriptions.js';
 import { readChannels } from '../shared/session.js';
 import type { Session } from '../shared/session.js';
 import type { Store } from '../shared/store.js';
-import type { OutboxSnapshot, Snapshot } from './snapshot.js';
+import { toKey } from './snapshot.js';
+import type { OutboxSnapshot, Snapshot, StoredPause } from './snapshot.js';
 
 export interface BrokerState extends Pick<Snapshot, 'server' | 'channels'> {
   /** A standby, or a cluster without a leader, accepts no sessions. */
@@ -47,7 +55,7 @@ export async function readBroker(session: Session, failures: Failures): Promise<
 
 const noLimits: ChannelLimitInfo = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
 
-export type InstanceState = Pick<Snapshot, 'members' | 'failing' | 'instances'>;
+export type InstanceState = Pick<Snapshot, 'members' | 'failing' | 'instances' | 'reportedAtMs'>;
 
 /** Skips queries that cannot find anything, since each takes a second. */
 export async function readInstances(
@@ -56,13 +64,12 @@ export async function readInstances(
 ): Promise<InstanceState> {
   const subscriptions = channels.flatMap((channel) => channel.subscriptions);
   const hasGroup = subscriptions.some(({ queueGroup, isOffline }) => queueGroup !== undefined && !isOffline);
-  const hasWork = subscriptions.some(({ unacked, isOffline }) => unacked > 0 || isOffline);
-  const isAnyOnline = subscriptions.some(({ isOffline }) => !isOffline);
+  const reportedAtMs = Date.now();
   const [members, reports] = await Promise.all([
     hasGroup ? instances.discoverMembers() : [],
-    hasGroup || (hasWork && isAnyOnline) ? instances.query() : undefined,
+    subscriptions.length > 0 ? instances.query() : undefined,
   ]);
-  return { members, failing: reports?.events, instances: reports?.instances };
+  return { members, failing: reports?.events, instances: reports?.instances, reportedAtMs };
 }
 
 /** A paused subscription is closed, so only services with an offline durable are read. */
@@ -70,23 +77,56 @@ export async function readPausesOfOffline(
   session: Session,
   channels: readonly ChannelInfo[],
   { instances = [] }: InstanceState,
-): Promise<Map<string, readonly StanPause[]>> {
-  const offline = channels.flatMap(({ subscriptions }) =>
-    subscriptions.filter((one) => one.isDurable && one.isOffline),
-  );
+): Promise<Snapshot['pauses']> {
   const lists = await inParallel(
-    [...new Set(offline.map(getServiceName))],
+    [...new Set(listOffline(channels).map(getServiceName))],
     readConcurrency,
-    async (service): Promise<[string, readonly StanPause[]]> => {
+    async (service): Promise<[string, readonly StoredPause[]]> => {
       const name = findControl({ instances }, service);
       const control = channels.find(({ subject }) => subject === name);
-      if (control === undefined || !isFollowed(control)) return [service, []];
+      if (control === undefined) return [service, []];
       // Lacking permission to read it must not hide other findings. The remedy for an offline service mentions pauses.
       const paused = await readPauses(session, control).catch(() => undefined);
-      return [service, activePauses(paused ?? [])];
+      return [service, activePauses(paused ?? []).map((pause) => ({ ...pause, isHeld: isFollowed(control) }))];
     },
   );
   return new Map(lists);
+}
+
+/** A service publishes its own due times, so no backlog shows that it has missed one. */
+export async function readSchedulesOfOffline(
+  session: Session,
+  channels: readonly ChannelInfo[],
+): Promise<Map<string, CronInfo>> {
+  const { driver } = await session.connect();
+  const filled = new Set(
+    channels.filter(({ events, isView }) => events > 0 && isView !== true).map(({ subject }) => subject),
+  );
+  const readLast = async (subject: string): Promise<LastEvent | undefined> =>
+    filled.has(subject) ? driver.readLast(subject, readTimeouts.emptyAfterMs) : undefined;
+  const found = new Map<string, CronInfo>();
+  const read = async (subscription: SubscriptionFacts): Promise<void> => {
+    const [list, last] = await Promise.all(
+      [getSchedulesSubject(getServiceName(subscription)), subscription.subject].map(readLast),
+    );
+    const stored = list && parseSchedules(list.data).find(({ subject }) => subject === subscription.subject);
+    // Earlier releases store no list, but name the schedule in each event.
+    const declared = stored ?? (last && getPublishingSchedule(last));
+    if (declared === undefined || stored?.isOff === true) return;
+    const schedule = await CronSchedule.parse(declared, 'StanAdmin');
+    const afterMs = Math.max(stored ? Date.parse(stored.since) : 0, last ? parseCronEvent(last, schedule).timeMs : 0);
+    const { expression, timeZone } = declared;
+    found.set(toKey(subscription), { expression, timeZone, nextDueAt: toIsoTime(schedule.next(afterMs)) });
+  };
+  // Lacking permission to read a subject must not hide other findings.
+  await inParallel(listOffline(channels), readConcurrency, (subscription) => read(subscription).catch(() => undefined));
+  return found;
+}
+
+function listOffline(channels: readonly ChannelInfo[]): SubscriptionFacts[] {
+  return channels
+    .flatMap(({ subscriptions }) => subscriptions)
+    .filter((one) => one.isDurable && one.isOffline && !isInternal(one));
 }
 
 export interface DelayedState extends Pick<Snapshot, 'delayed'> {

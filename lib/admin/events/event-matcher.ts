@@ -8,17 +8,19 @@ import { createFieldMatcher, getField } from '../shared/payload-fields.js';
 export class EventMatcher {
   /** How many payloads were not JSON. */
   unreadable = 0;
+  readonly matchesAll: boolean;
   private readonly header: readonly [name: string, value: string] | undefined;
   private readonly field: { readonly path: string; readonly matches: (field: unknown) => boolean } | undefined;
 
   /** @throws InvalidOptionError unless the query selects in exactly one way */
   constructor(
-    { id, key, where, sequence }: EventQuery,
+    { id, key, where, sequence, order }: EventQuery,
     private readonly view: EventView,
   ) {
     const owner = 'StanAdmin.events()';
     const given = Object.entries({ id, key, where, sequence }).filter(([, value]) => value !== undefined);
-    if (given.length !== 1)
+    this.matchesAll = given.length === 0 && order === 'newest';
+    if (given.length !== 1 && !this.matchesAll)
       throw new InvalidOptionError('query', 'exactly one of id, key, where and sequence', Object.fromEntries(given), {
         owner,
       });
@@ -34,7 +36,7 @@ export class EventMatcher {
   }
 
   matches({ data, headerText }: { readonly data: Buffer; readonly headerText: string }): boolean {
-    return this.matchesHeaders(headerText) || this.matchesPayload(data);
+    return this.matchesAll || this.matchesHeaders(headerText) || this.matchesPayload(data);
   }
 
   matchesHeaders(headerText: string): boolean {

@@ -1,12 +1,13 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo } from '../../core/channel-info.js';
+import type { Driver } from '../../core/driver/driver.js';
 import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
 import { listSchedules } from '../../drivers/jetstream/delayed/list-schedules.js';
 import type { EventPage, EventQuery, FoundEvent } from '../api/events.js';
 import type { DelayedItem, OutboxItem } from '../api/waiting.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import * as is from '../shared/arguments.js';
-import { readChannel, readFirst } from '../shared/channel-reader.js';
+import { readChannel, readFirst, readLast, readMessages } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
@@ -36,7 +37,7 @@ export class EventSearch {
   ) {
     is.assertArguments('events', query, {
       ...{ subject: is.required(is.subject), id: is.text, key: is.text, where: is.text, sequence: is.sequence },
-      ...{ sinceMs: is.durationMs, queue: is.subject, ...is.paging },
+      ...{ sinceMs: is.durationMs, queue: is.subject, order: is.oneOf('oldest', 'newest'), ...is.paging },
     });
     if (query.entity !== undefined)
       is.assertArguments('events', query.entity, { key: is.required(is.text), version: is.required(is.text) });
@@ -48,7 +49,7 @@ export class EventSearch {
   async run(): Promise<EventPage> {
     const { failures, context, query } = this;
     const { session } = context;
-    const isFirstPage = query.cursor === undefined && query.sequence === undefined;
+    const isFirstPage = query.cursor === undefined && query.sequence === undefined && !this.matcher.matchesAll;
     if (query.queue !== undefined) await requireChannel(await session.channels(), query.queue, ignoreUnavailable);
     const ofStream = new Failures();
     const [found, outboxes, delayed = []] = await Promise.all([
@@ -96,6 +97,7 @@ export class EventSearch {
       const event = isStored ? await readFirst(driver, subject, sequence) : undefined;
       return event?.sequence === sequence ? [event] : [];
     }
+    if (this.query.order === 'newest') return this.readBackwards(driver, subject, firstSequence);
     if (Number(cursor) > lastSequence) return [];
     const first = sinceMs === undefined ? 'first' : { agoMs: sinceMs };
     let count = 0;
@@ -114,6 +116,43 @@ export class EventSearch {
         return this.next !== undefined;
       },
     });
+  }
+
+  /** Brokers deliver only forwards, so it reads ranges of sequences, each below the one before. */
+  private async readBackwards(driver: Driver, subject: string, firstSequence: number): Promise<StoredMessage[]> {
+    const { sinceMs = Infinity, cursor = Infinity, limit = is.defaultLimit } = this.query;
+    const startMs = Date.now() - sinceMs;
+    const matches: StoredMessage[] = [];
+    let end = Math.min(Number(cursor), (await readLast(driver, subject))?.sequence ?? 0);
+    for (let size = this.matcher.matchesAll ? limit : minRange; end >= firstSequence;) {
+      const start = Math.max(firstSequence, end - size + 1);
+      const range = { count: 0, isOld: false, matches: [] as StoredMessage[] };
+      await readMessages(driver, subject, {
+        startAt: { sequence: start },
+        isWanted: (event) => {
+          if (event.storedAt.getTime() < startMs) range.isOld = true;
+          else if (event.sequence <= end) {
+            range.count += 1;
+            if (this.matcher.matches(event) && range.matches.push(event) > limit + 1) range.matches.shift();
+          }
+          return false;
+        },
+        isLast: ({ sequence }) => sequence >= end || range.count > maxRange,
+      });
+      // In a stream with several subjects, a range may have few events of this one, or very many.
+      if (range.count > maxRange) {
+        size = Math.ceil(size / 8);
+        continue;
+      }
+      if (range.count <= maxRange / 4) size *= 4;
+      this.searched += range.count;
+      matches.push(...range.matches.reverse());
+      end = range.isOld ? 0 : start - 1;
+      if (matches.length >= limit || this.searched >= this.context.limits.searchedEvents || this.deadline.isOver) break;
+    }
+    const next = matches[limit]?.sequence ?? end;
+    if (next >= firstSequence) this.next = next;
+    return matches.slice(0, limit);
   }
 
   private async searchOutbox(store: Store): Promise<OutboxItem[]> {
@@ -169,6 +208,9 @@ export class EventSearch {
   }
 }
 
+/** How many events a search from the newest reads at a time. */
+const minRange = 250;
+const maxRange = 16_000;
 /** Each payload takes a query or request of its own. */
 const maxOutboxEvents = 1_000;
 const maxDelayedEvents = 10_000;

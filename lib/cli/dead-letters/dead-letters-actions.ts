@@ -1,5 +1,7 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { DeadLetterActionRequest, DeadLetterActionResult, StanAdmin } from '../../admin/index.js';
 import { errorText } from '../../core/errors/describe.js';
+import { formatOutcome } from '../../core/format.js';
 import { printWarnings, withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, interruptedBy, printLine, printMessage, toMessage, UsageError } from '../shared/cli-io.js';
@@ -112,15 +114,38 @@ export async function replayDeadLetters(
     check?.(data);
     return data;
   };
-  const exitCode = await settle(sequences, options, io, ({ deadLetters }, request) =>
-    deadLetters.replay({ ...request, target: handler ? 'handler' : 'subject', ...(isEdited && { edit }) }),
-  ).catch((cause: unknown) => {
+  let summary = '';
+  const exitCode = await settle(sequences, options, io, async ({ deadLetters }, request) => {
+    const target = handler ? 'handler' : 'subject';
+    const result = await deadLetters.replay({ ...request, target, ...(isEdited && { edit }) });
+    if (result.done === 0) return result;
+    if (!handler) summary = `${dryRun ? 'would be sent' : 'sent'} ${toEveryService}`;
+    else if (!dryRun && !isUnmonitored(options)) summary = await waitForOutcome(deadLetters, request, result.done);
+    return result;
+  }).catch((cause: unknown) => {
     if (edited === undefined) throw cause;
     const reason = cause instanceof Error ? toMessage(cause) : errorText(cause);
     throw new CommandError(`${reason}. What you have saved is in ${edited.file}`, { cause });
   });
+  if (summary !== '') printLine(io.stderr, summary);
   await edited?.discard();
   return exitCode;
+}
+
+const toEveryService = 'to every service that reads the subject; --handler sends only to the handler that failed';
+const outcomeWaitMs = 2_000;
+
+/** The replay has succeeded, whether or not its outcome can be read. */
+async function waitForOutcome(
+  deadLetters: StanAdmin['deadLetters'],
+  { service, queue }: DeadLetterActionRequest,
+  last: number,
+): Promise<string> {
+  for (const endMs = performance.now() + outcomeWaitMs; ; await sleep(outcomeWaitMs / 10)) {
+    const outcome = await deadLetters.outcome({ service, queue, last }).catch(() => undefined);
+    if (outcome === undefined) return '';
+    if (outcome.pending === 0 || performance.now() >= endMs) return formatOutcome(outcome);
+  }
 }
 
 /** Marks dead letters as done without sending them anywhere. */

@@ -41,7 +41,7 @@ function addReading(program: Command, io: CliIo): void {
 function addSettling(program: Command, io: CliIo): void {
   const replay = withSelection(withConnection(program.command('replay'), io))
     .description(
-      'republishes dead letters to their subject, for every service, or sends them to the handler that failed',
+      'republishes dead letters to their subject, for every service; with --handler, only the handler that failed runs',
     )
     .option('--handler', 'only to the handler that failed')
     .option('--edit', 'open a single payload in $EDITOR first; the dead letter keeps the original')

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { Command, Option } from 'commander';
 import { describeLeftOut } from '../../admin/shared/failures.js';
 import { toolPrefix } from '../../admin/shared/internal-subscriptions.js';
+import { Instances } from '../../admin/shared/instances.js';
 import { Session } from '../../admin/shared/session.js';
 import type { BrokerConnection } from '../../admin/shared/session.js';
 import {
@@ -235,7 +236,7 @@ export async function readFlagFile(flag: string, path: string | undefined): Prom
 export async function withChannels<T>(
   flags: ConnectionFlags,
   io: CliIo,
-  work: (channels: ChannelSource, connect: () => Promise<BrokerConnection>) => Promise<T>,
+  work: (channels: ChannelSource, connect: () => Promise<BrokerConnection>, instances: Instances) => Promise<T>,
 ): Promise<T> {
   const session = new Session({
     options: resolveConnectionOptions(await toConnectionOptions(flags), stanOptionNames),
@@ -243,7 +244,7 @@ export async function withChannels<T>(
     log: (message) => printMessage(io.stderr, message),
   });
   try {
-    return await work(await session.channels(), () => session.connect());
+    return await work(await session.channels(), () => session.connect(), new Instances(session));
   } finally {
     await session.close();
   }

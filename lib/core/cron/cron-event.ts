@@ -58,6 +58,12 @@ export function isScheduledEvent(event: EventMetadata): boolean {
   return parseFields(event).has(cronField);
 }
 
+/** The schedule that has published an event, if one has. */
+export function getPublishingSchedule(event: EventMetadata): Schedule | undefined {
+  const [, expression, timeZone] = /^(.+) (\S+)$/.exec(parseFields(event).get(cronField) ?? '') ?? [];
+  return expression === undefined || timeZone === undefined ? undefined : { expression, timeZone };
+}
+
 /** Decodes a payload. `dueAt` is the id of an event that was emitted without one, which `inbox` would reject. */
 export function decodeCronEvent(message: Pick<DriverMessage, 'data' | 'text' | 'headerText'>): unknown {
   const data = decodeJsonMessage(message);

@@ -3,6 +3,7 @@ import { InvalidPayloadError } from '../errors/publish.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError, isError } from '../errors/describe.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
+import { shortenMessage } from '../format.js';
 import { isSharedGroup, isSingleSlotMember } from '../options/single-slot.js';
 import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
@@ -268,7 +269,7 @@ function summarize(error: unknown): string {
   const { name, message } = describeError(error);
   const parts = [isError(error) ? `${name}: ${message}` : message, ...describeCauses(error).slice(-1)];
   // Copied, because a slice would keep the whole message in memory.
-  return Buffer.from(parts.map((part) => part.slice(0, 160)).join('; caused by ')).toString();
+  return Buffer.from(parts.map((part) => shortenMessage(part, 160)).join('; caused by ')).toString();
 }
 
 /** A parked event is retried from the event store, not redelivered. */

@@ -1,6 +1,7 @@
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { post } from './api.js';
+import type { Query } from './api.js';
 import { capitalize, formatNumber } from './format.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
@@ -8,7 +9,7 @@ import type { Action } from './session.js';
 interface ActionDialogProps {
   action: Action;
   /** `result` is absent if nothing was done. */
-  onClose: (result: string | undefined) => void;
+  onClose: (result: string | undefined, outcomeQuery?: Query) => void;
 }
 
 /** Confirms an action, and repeats its request until nothing remains or the user stops it. */
@@ -19,10 +20,12 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
   const [progress, setProgress] = useState<{ done: number; remaining: number }>();
   const [error, setError] = useState<string>();
   const outcome = useRef({ done: 0, isStopped: false, result: undefined as string | undefined }).current;
+  const outcomeQuery = useRef<Query | undefined>(undefined);
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
   const run = async (form: HTMLFormElement): Promise<void> => {
-    const body = action.body(new FormData(form));
+    const fields = new FormData(form);
+    const body = action.body(fields);
     setPhase('running');
     setError(undefined);
     try {
@@ -33,6 +36,7 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
         const warnings = (response.warnings ?? []).map(capitalize);
         const stopped = remaining > 0 ? [`Stopped with ${formatNumber(remaining)} remaining.`] : [];
         outcome.result = [action.describeResult(outcome.done), ...stopped, ...warnings].join(' ');
+        outcomeQuery.current = action.getOutcomeQuery?.(fields, outcome.done);
         setProgress({ done: outcome.done, remaining });
       }
       dialog.current?.close();
@@ -53,7 +57,7 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
   const close = (): void => {
     // A second Escape closes a dialog even if `cancel` prevents it.
     outcome.isStopped = true;
-    onClose(outcome.result);
+    onClose(outcome.result, outcomeQuery.current);
   };
 
   const submit = (event: Event): void => {

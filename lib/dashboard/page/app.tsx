@@ -1,18 +1,21 @@
 import type { VNode } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import type { DeadLetterReplayOutcome } from '../../admin/api/dead-letters.js';
 import type { Overview } from '../../admin/api/overview.js';
 import type { DashboardInfo } from '../server/api-types.js';
 import { ActionDialog } from './action-dialog.js';
 import { post } from './api.js';
+import type { Query } from './api.js';
 import { Empty, Loaded } from './components.js';
 import { DeadLettersScreen } from './dead-letters.js';
 import { FindScreen } from './find.js';
-import { capitalize, formatNumber, formatTime, timeZone } from './format.js';
+import { capitalize, formatNumber, formatOutcome, formatTime, timeZone } from './format.js';
 import { href, useLocation } from './location.js';
 import { OverviewScreen } from './overview.js';
 import { mayHoldDeadLetters } from './queue.js';
 import { SessionContext } from './session.js';
 import type { Action, Session } from './session.js';
+import { SubscriptionScreen } from './subscription.js';
 import { recordSamples } from './trend.js';
 import { RefreshContext, useResource } from './use-resource.js';
 import { WaitingScreen } from './waiting.js';
@@ -23,6 +26,7 @@ const screens = [
   { path: 'waiting', title: 'Waiting', Screen: WaitingScreen, getCount: countWaiting },
   { path: 'find', title: 'Find', Screen: FindScreen },
 ];
+const subscriptionScreen = { path: 'subscription', title: 'Subscription', Screen: SubscriptionScreen };
 
 export function App(): VNode {
   const info = useResource<DashboardInfo>('info', {}, { polls: false });
@@ -60,9 +64,11 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
   const { screen, filters } = useLocation();
   const overview = useResource<Overview>('overview');
   const [action, setAction] = useState<Action>();
-  const [notice, setNotice] = useState<string>();
+  const [notice, setShownNotice] = useState<{ text: string; outcomeQuery: Query | undefined }>();
+  const setNotice = (text: string | undefined, outcomeQuery?: Query): void =>
+    setShownNotice(text === undefined ? undefined : { text, outcomeQuery });
   const main = useRef<HTMLElement>(null);
-  const current = screens.find(({ path }) => path === screen);
+  const current = [...screens, subscriptionScreen].find(({ path }) => path === screen);
   if (overview.data !== undefined) recordSamples(overview.data);
 
   useEffect(() => {
@@ -76,9 +82,9 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
       main.current?.focus({ preventScroll: true });
   });
 
-  const finish = (result: string | undefined): void => {
+  const finish = (result: string | undefined, outcomeQuery?: Query): void => {
     setAction(undefined);
-    setNotice(result);
+    setNotice(result, outcomeQuery);
     onActed();
   };
   const session: Session = {
@@ -133,7 +139,9 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
         <div role="status" class="notice">
           {notice !== undefined && (
             <div class="row">
-              <p class="grow">{notice}</p>
+              <p class="grow">
+                {notice.text} {notice.outcomeQuery !== undefined && <ReplayOutcome query={notice.outcomeQuery} />}
+              </p>
               <button onClick={() => setNotice(undefined)}>Dismiss</button>
             </div>
           )}
@@ -142,6 +150,14 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
       {action !== undefined && <ActionDialog action={action} onClose={finish} />}
     </SessionContext.Provider>
   );
+}
+
+function ReplayOutcome({ query }: { query: Query }): VNode {
+  const isOver = useRef(false);
+  const options = { everyMs: 1_000, isHeld: () => isOver.current };
+  const { data } = useResource<DeadLetterReplayOutcome>('dead-letters/outcome', query, options);
+  isOver.current = data?.pending === 0;
+  return <b>{data !== undefined && formatOutcome(data)}</b>;
 }
 
 function countDeadLetters({ deadLetters, unavailable }: Overview): string | undefined {

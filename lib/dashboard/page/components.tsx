@@ -94,14 +94,16 @@ interface TableProps {
   label: string;
   /** A leading `>` aligns a column to the right; a leading `_` shows its title only to screen readers. */
   columns: readonly string[];
+  /** On a phone, each row becomes a block, and a cell shows its `data-label`. */
+  isStacked?: boolean;
   children: ComponentChildren;
 }
 
 /** The wrapper takes focus, so that the keyboard can scroll a table that is wider than the screen. */
-export function Table({ label, columns, children }: TableProps): VNode {
+export function Table({ label, columns, isStacked = false, children }: TableProps): VNode {
   return (
     <div class="scroll" tabIndex={0} role="group" aria-label={label}>
-      <table>
+      <table class={isStacked ? 'stacked' : undefined}>
         <thead>
           <tr>
             {columns.map((column) => (
@@ -117,7 +119,7 @@ export function Table({ label, columns, children }: TableProps): VNode {
   );
 }
 
-export function CopyButton({ text, children }: { text: string; children: ComponentChildren }): VNode {
+function CopyButton({ text, children }: { text: string; children: ComponentChildren }): VNode {
   const { notify } = useSession();
   const copy = async (): Promise<void> => {
     try {

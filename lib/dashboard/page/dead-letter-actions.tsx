@@ -65,6 +65,7 @@ export function createReplayAction(queue: Queue, selection: Selection, readers: 
     route: 'dead-letters/replay',
     body: (form) => ({ ...queue, ...parameters, target: form.get('target') }),
     describeResult: (done) => `Replayed ${formatCount(done, 'dead letter')}.`,
+    getOutcomeQuery: (form, last) => (form.get('target') === 'handler' && last > 0 ? { ...queue, last } : undefined),
   };
 }
 

@@ -1,14 +1,11 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { DeadLetterDetails, DeadLetterState } from '../../admin/api/dead-letters.js';
-import { formatShellCommand, formatShellOption } from '../../core/errors/shell-command.js';
-import { CopyButton, CopyLink, Loaded, Tag } from './components.js';
+import { CopyLink, Loaded, Tag } from './components.js';
 import { capitalize, formatError, formatTime } from './format.js';
 import { href } from './location.js';
 import { EventHeaders, Payload, Stack } from './payload.js';
-import { getQueueName } from './queue.js';
 import type { Queue } from './queue.js';
-import { useSession } from './session.js';
 import type { Resource } from './use-resource.js';
 
 interface DeadLetterEntryProps {
@@ -19,16 +16,10 @@ interface DeadLetterEntryProps {
 }
 
 export function DeadLetterEntry({ queue, entry, isLinked }: DeadLetterEntryProps): VNode {
-  const { info } = useSession();
   const element = useRef<HTMLDivElement>(null);
   useEffect(() => {
     if (isLinked && entry.data !== undefined) element.current?.scrollIntoView({ block: 'nearest' });
   }, [isLinked, entry.data?.sequence]);
-  const flags = [
-    formatShellOption(queue.queue === undefined ? 'service' : 'subject', queue.queue ?? getQueueName(queue)),
-    '--handler',
-    ...(info.driver === 'stan' ? [] : ['--driver jetstream']),
-  ];
   return (
     <div class="entry" ref={element}>
       <Loaded resource={entry} name="The dead letter">
@@ -55,9 +46,6 @@ export function DeadLetterEntry({ queue, entry, isLinked }: DeadLetterEntryProps
                 )}
               </span>
               <CopyLink to={href('dead-letters', { ...queue, sequence })} />
-              <CopyButton text={formatShellCommand('npx nestjs-stan dead-letters replay', [String(sequence)], flags)}>
-                Copy replay command
-              </CopyButton>
             </div>
           </>
         )}

@@ -90,7 +90,14 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
               </p>
             )}
           </div>
-          {!info.readOnly && <Buttons queue={queue} group={group} checked={checked} shown={entry.data} />}
+          {!info.readOnly && (
+            <Buttons
+              queue={queue}
+              group={isLinked && filters['group'] === undefined ? undefined : group}
+              checked={checked}
+              shown={entry.data}
+            />
+          )}
         </div>
         {group !== undefined && <Histogram group={group} />}
       </div>
@@ -205,13 +212,13 @@ function Buttons({ queue, group, checked, shown }: ButtonsProps): VNode | null {
   const count = `${formatNumber(selection.count)}${checked.length > 0 ? ' selected' : ''}…`;
   return (
     <div class="row">
-      <button onClick={() => confirm(createDropAction(queue, selection))}>Drop {count}</button>
       {one !== undefined && checked.length === 0 && selection.count > 1 && (
         <button onClick={() => replay(one)}>Replay one…</button>
       )}
       <button class="primary" onClick={() => replay(selection)}>
         Replay {count}
       </button>
+      <button onClick={() => confirm(createDropAction(queue, selection))}>Drop {count}</button>
     </div>
   );
 }

@@ -2,6 +2,7 @@ import type { VNode } from 'preact';
 import { useRef } from 'preact/hooks';
 import type { DeadLetterDetails, DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
 import type { DeadLetterQueueOverview, Overview } from '../../admin/api/overview.js';
+import { covers } from '../../core/options/subject-patterns.js';
 import { Empty, handleSubmit, Loaded, Unavailable } from './components.js';
 import { DeadLetterList } from './dead-letter-list.js';
 import { capitalize, formatAgo, formatCount, formatNumber } from './format.js';
@@ -118,11 +119,32 @@ function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNod
       {({ items: largest, partial }) => {
         const items = [...largest, ...(rest.data?.items ?? [])];
         const unlisted = linked.data?.state === 'open' ? otherGroup : undefined;
-        const wanted = [filters['group'], linked.data?.group, unlisted, lastGroup.current];
-        const [selected = items[0]] = wanted.flatMap((id) => items.filter((group) => group.id === id));
+        const named = filters['group'] ?? sequence;
+        const covered = items.filter(
+          (group) => filters['subject'] === undefined || covers(filters['subject'], group.subject),
+        );
+        // A link selects only what it names, since the buttons act on the selection.
+        const wanted =
+          named === undefined
+            ? [covered.find(({ id }) => id === lastGroup.current)?.id, covered[0]?.id]
+            : [filters['group'] ?? linked.data?.group, filters['group'] ?? unlisted];
+        const [selected] = wanted.flatMap((id) => items.filter((group) => group.id === id));
+        const isGone =
+          selected === undefined &&
+          q === undefined &&
+          sequence === undefined &&
+          (named ?? filters['subject']) !== undefined;
         const group = q === undefined ? selected : undefined;
         lastGroup.current = selected?.id;
-        const list = <DeadLetterList queue={queue} group={group} filters={filters} linked={linked} />;
+        const list = isGone ? (
+          <div class="card">
+            <Empty title={`This ${named === undefined ? 'subject' : 'cause'} has no open dead letters`}>
+              They were replayed or dropped, or have expired.
+            </Empty>
+          </div>
+        ) : (
+          <DeadLetterList queue={queue} group={group} filters={filters} linked={linked} />
+        );
         return (
           <>
             {partial && <p class="note warning">The queue is not fully indexed, so counts may be too low.</p>}
@@ -164,7 +186,7 @@ function Causes({ queue, groups, selected }: CausesProps): VNode {
                 <b class="grow cut">{error.name}</b>
                 <b>{formatNumber(open)}</b>
               </span>
-              <span class="cut small">{error.cause ?? error.message}</span>
+              <span class="clamp small">{error.cause ?? error.message}</span>
               <span class="row dim small">
                 <code class="grow cut">{subject}</code>
                 last {formatAgo(lastAt)}

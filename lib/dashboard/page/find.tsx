@@ -30,7 +30,7 @@ export function FindScreen({ filters }: { filters: Filters }): VNode {
   const isComplete = subject !== undefined && filters[selector] !== undefined;
   const result = useResource<EventPage>(
     isComplete ? 'events' : undefined,
-    { ...query, cursor, limit: 20 },
+    { ...query, order: 'newest', cursor, limit: 20 },
     { polls: false },
   );
 
@@ -171,7 +171,7 @@ function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
       {next !== undefined && (
         <p>
           <a class="button" href={nextHref}>
-            Search later events
+            Search older events
           </a>
         </p>
       )}

@@ -1,6 +1,7 @@
 import type { DeadLetterCause } from '../../admin/api/dead-letters.js';
+import { shortenMessage } from '../../core/format.js';
 
-export { formatBytes, formatCount, formatNumber } from '../../core/format.js';
+export { formatBytes, formatCount, formatNumber, formatOutcome } from '../../core/format.js';
 
 export const formatList = (items: readonly string[]): string => new Intl.ListFormat('en-GB').format(items);
 
@@ -27,7 +28,7 @@ export function formatTime(time: string | number, precision: 'seconds' | 'minute
 export const timeZone = new Date().toLocaleTimeString('en-US', { timeZoneName: 'short' }).split(/\s/).at(-1) ?? '';
 
 export const formatError = ({ name, message, cause }: DeadLetterCause): string =>
-  `${name}: ${message}${cause === undefined ? '' : ` (caused by ${cause})`}`;
+  `${name}: ${shortenMessage(message, 1_000)}${cause === undefined ? '' : ` (caused by ${cause})`}`;
 
 /** Leaves a text that starts with a URL or a command as it is. */
 export const capitalize = (text: string): string =>

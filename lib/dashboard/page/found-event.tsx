@@ -27,7 +27,11 @@ export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
         {services.length === 0 ? (
           <Empty title="No subscriptions of this subject are known" />
         ) : (
-          <Table label={`Services of event ${sequence}`} columns={['Service', 'State', 'Details', '_Actions']}>
+          <Table
+            label={`Services of event ${sequence}`}
+            columns={['Service', 'State', 'Details', '_Actions']}
+            isStacked
+          >
             {services.map((at, index) => (
               <ServiceRow event={event} at={at} key={index} />
             ))}
@@ -144,7 +148,10 @@ function describeRecord(record: EventRecord): Description[] {
     : [];
 }
 
-function createAddAction({ subject, sequence }: FoundEvent, service: string): Action {
+export function createAddAction(
+  { subject, sequence }: Pick<FoundEvent, 'subject' | 'sequence'>,
+  service: string,
+): Action {
   return {
     title: `Dead-letter 1 event at ${service}?`,
     content: (

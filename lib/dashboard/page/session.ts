@@ -3,6 +3,7 @@ import type { ComponentChildren } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { Overview } from '../../admin/api/overview.js';
 import type { DashboardInfo } from '../server/api-types.js';
+import type { Query } from './api.js';
 import type { Resource } from './use-resource.js';
 
 /** An action that the user confirms in a dialog. */
@@ -15,6 +16,8 @@ export interface Action {
   readonly route: string;
   readonly body: (form: FormData) => object;
   readonly describeResult: (done: number) => string;
+  /** Returns the query of `dead-letters/outcome`, if the action has an outcome to follow. */
+  readonly getOutcomeQuery?: (form: FormData, done: number) => Query | undefined;
 }
 
 /** What all screens share. */

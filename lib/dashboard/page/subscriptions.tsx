@@ -4,6 +4,7 @@ import type { Overview, SubscriptionState } from '../../admin/api/overview.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { Empty, Table, Tag } from './components.js';
 import type { Tone } from './components.js';
+import { isAbout } from './findings.js';
 import { formatDuration, formatNumber, formatTime } from './format.js';
 import { href, navigate } from './location.js';
 import { mayHoldDeadLetters, toQueue } from './queue.js';
@@ -57,7 +58,7 @@ export function Subscriptions({ overview, filter }: { overview: Overview; filter
         {rows.length === 0 ? (
           <NoSubscriptions overview={overview} />
         ) : (
-          <Table label="Table of subscriptions" columns={info.readOnly ? columns : [...columns, '_Actions']}>
+          <Table label="Table of subscriptions" columns={info.readOnly ? columns : [...columns, '_Actions']} isStacked>
             {(isExpanded ? rows : first).map((row) => (
               <Row row={row} overview={overview} key={row.key} />
             ))}
@@ -85,67 +86,92 @@ function NoSubscriptions({ overview: { subscriptions, findings, unavailable } }:
 }
 
 function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
-  const { info, confirm, run } = useSession();
-  const { service, subject, behind, unacked, oldestAt, pause } = row;
-  const [tone, label] = states[row.state];
-  const isPaused = row.state === 'paused' || pause !== undefined;
-  const resume = (): void => run('resume', { service, subject }, () => `${service} has resumed ${subject}.`);
+  const { info } = useSession();
+  const { service, subject, behind, unacked, oldestAt } = row;
+  const [tone] = states[row.state];
   return (
     <tr>
       <th scope="row">{service}</th>
       <td>
-        <span class="mono">{subject}</span>
+        <a class="mono" href={href('subscription', { service, subject })}>
+          {subject}
+        </a>
         {describeTiming(row).map((line) => (
           <div class="dim small" key={line}>
             {line}
           </div>
         ))}
       </td>
-      <td>
-        <Tag tone={tone}>
-          {label}
-          {row.state !== 'paused' && isPaused && ', paused'}
-          {pause?.by !== undefined && ` by ${pause.by}`}
-          {pause?.until !== undefined && ` until ${formatTime(pause.until, 'minutes')}`}
-        </Tag>
+      <td class="line">
+        <StateTag row={row} overview={overview} />
       </td>
-      <td class={`num ${behind === 0 ? 'dim' : tone === 'error' ? 'bad' : ''}`}>{formatNumber(behind)}</td>
-      <td class={`num ${unacked === 0 ? 'dim' : ''}`}>{formatNumber(unacked)}</td>
-      <td class={`num ${oldestAt === undefined ? 'dim' : ''}`}>
+      <td data-label="Behind" class={`num ${behind === 0 ? 'dim' : tone === 'error' ? 'bad' : ''}`}>
+        {formatNumber(behind)}
+      </td>
+      <td data-label="Unacked" class={`num ${unacked === 0 ? 'dim' : ''}`}>
+        {formatNumber(unacked)}
+      </td>
+      <td data-label="Oldest" class={`num ${oldestAt === undefined ? 'dim optional' : ''}`}>
         {oldestAt === undefined ? '–' : formatDuration(Date.parse(overview.at) - Date.parse(oldestAt))}
       </td>
-      <td>
+      <td class="optional">
         <Trend row={row} />
       </td>
-      <td class="num">
+      <td data-label="Dead letters" class="num">
         <DeadLetterCount row={row} overview={overview} />
       </td>
       {!info.readOnly && (
         <td class="num">
-          <button
-            class="quiet"
-            aria-label={`${isPaused ? 'Resume' : 'Pause'} ${service} on ${subject}`}
-            onClick={isPaused ? resume : () => confirm(createPauseAction(row))}
-          >
-            {isPaused ? 'Resume' : 'Pause…'}
-          </button>
+          <PauseButton row={row} isQuiet />
         </td>
       )}
     </tr>
   );
 }
 
-function describeTiming({ cron, backoffMs, rateLimit }: SubscriptionRow): string[] {
+export function StateTag({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+  const { state, pause, failing = 0 } = row;
+  const isGrowing = overview.findings.some((finding) => finding.rule === 'backlog-growing' && isAbout(finding, row));
+  const [tone, label] = state === 'behind' && isGrowing ? (['warning', 'Falling behind'] as const) : states[state];
+  return (
+    <Tag tone={tone}>
+      {state === 'failing' && failing > 0 ? `${formatNumber(failing)} failing` : label}
+      {state !== 'paused' && pause !== undefined && ', paused'}
+      {pause?.by !== undefined && ` by ${pause.by}`}
+      {pause?.until !== undefined && ` until ${formatTime(pause.until, 'minutes')}`}
+    </Tag>
+  );
+}
+
+export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; isQuiet?: boolean }): VNode {
+  const { confirm, run } = useSession();
+  const { service, subject } = row;
+  const isPaused = row.state === 'paused' || row.pause !== undefined;
+  const resume = (): void => run('resume', { service, subject }, () => `${service} has resumed ${subject}.`);
+  return (
+    <button
+      class={isQuiet ? 'quiet' : undefined}
+      aria-label={`${isPaused ? 'Resume' : 'Pause'} ${service} on ${subject}`}
+      onClick={isPaused ? resume : () => confirm(createPauseAction(row))}
+    >
+      {isPaused ? 'Resume' : 'Pause…'}
+    </button>
+  );
+}
+
+export function describeTiming({ cron, backoffMs, rateLimit, offline }: SubscriptionRow): string[] {
   const delays = backoffMs?.slice(0, maxShownDelays).map(formatDuration) ?? [];
   if (backoffMs !== undefined && backoffMs.length > maxShownDelays) delays.push('…');
   return [
-    ...(cron === undefined ? [] : [`${cron.expression} (${cron.timeZone}), next at ${formatTime(cron.nextDueAt)}`]),
+    ...(cron === undefined
+      ? []
+      : [`${cron.expression} (${cron.timeZone}), ${offline ? 'due' : 'next'} at ${formatTime(cron.nextDueAt)}`]),
     ...(delays.length === 0 ? [] : [`Retries after ${delays.join(', ')}`]),
     ...(rateLimit === undefined ? [] : [`Rate limit: ${rateLimit}`]),
   ];
 }
 
-function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+export function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
   const queues = overview.deadLetters.filter(({ service }) => service === row.service);
   const counts = queues.map(({ bySubject }) =>
     Object.entries(bySubject).reduce((sum, [subject, count]) => sum + (covers(row.subject, subject) ? count : 0), 0),
@@ -155,7 +181,11 @@ function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Ov
   const isIncomplete =
     queues.some(({ partial }) => partial) || (queues.length === 0 && overview.unavailable.some(mayHoldDeadLetters));
   if (queue === undefined) return <span class="dim">{isIncomplete ? 'unknown' : 0}</span>;
-  return <a href={href('dead-letters', { ...toQueue(queue) })}>{formatNumber(open) + (isIncomplete ? '+' : '')}</a>;
+  return (
+    <a href={href('dead-letters', { ...toQueue(queue), subject: row.subject })}>
+      {formatNumber(open) + (isIncomplete ? '+' : '')}
+    </a>
+  );
 }
 
 const pauseMinutes = { '15 minutes': 15, '1 hour': 60, '4 hours': 240, '1 day': 1_440 };

@@ -5,6 +5,7 @@ import { formatDuration, formatNumber } from './format.js';
 interface Sample {
   readonly atMs: number;
   readonly backlog: number;
+  readonly received: number;
 }
 
 /** A subscription with a key that is unique even if a service subscribes to a subject twice. */
@@ -34,11 +35,21 @@ export function recordSamples(overview: Overview): void {
   sampledAt = overview.at;
   const atMs = Date.parse(overview.at);
   samplesByRow = new Map(
-    toRows(overview).map(({ key, behind, unacked }) => [
+    toRows(overview).map(({ key, behind, unacked, received = 0 }) => [
       key,
-      [...(samplesByRow.get(key) ?? []), { atMs, backlog: behind + unacked }].slice(-maxSamples),
+      [...(samplesByRow.get(key) ?? []), { atMs, backlog: behind + unacked, received }].slice(-maxSamples),
     ]),
   );
+}
+
+/** Events a second in and out, over the last minute. */
+export function getRates({ key }: SubscriptionRow): readonly [number, number] | undefined {
+  const samples = samplesByRow.get(key)?.slice(-rateSamples) ?? [];
+  const [first, last] = [samples[0], samples.at(-1)];
+  if (first === undefined || last === undefined || last.atMs <= first.atMs) return undefined;
+  const toRate = (count: number): number => (Math.max(0, count) / (last.atMs - first.atMs)) * 1_000;
+  const received = last.received - first.received;
+  return [toRate(received), toRate(received - (last.backlog - first.backlog))];
 }
 
 export function Trend({ row }: { row: SubscriptionRow }): VNode {

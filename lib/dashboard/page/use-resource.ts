@@ -18,6 +18,7 @@ const refreshMs = 5_000;
 interface ResourceOptions {
   /** @defaultValue true */
   readonly polls?: boolean;
+  readonly everyMs?: number;
   /** While it returns true, polling does not change the data. */
   readonly isHeld?: () => boolean;
 }
@@ -26,7 +27,7 @@ interface ResourceOptions {
 export function useResource<Data>(
   route: string | undefined,
   query: Query = {},
-  { polls = true, isHeld }: ResourceOptions = {},
+  { polls = true, everyMs = refreshMs, isHeld }: ResourceOptions = {},
 ): Resource<Data> {
   const { isRefreshing, revision } = useContext(RefreshContext);
   const path = route === undefined ? undefined : route + toSearch(query);
@@ -49,7 +50,7 @@ export function useResource<Data>(
         const error = failure as ApiError;
         if (isCurrent) setState((last) => ({ path, data: last.path === path ? last.data : undefined, error }));
       }
-      if (isCurrent && polls) timer = window.setTimeout(() => void load(true), refreshMs);
+      if (isCurrent && polls) timer = window.setTimeout(() => void load(true), everyMs);
     };
     const reloadIfVisible = (): void => {
       if (isPolling.current && !document.hidden) setReloads((count) => count + 1);

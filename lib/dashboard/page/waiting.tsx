@@ -194,8 +194,9 @@ function createDiscardAction({ service, subject, id }: OutboxItem): Action {
 }
 
 function ParkedRow({ item }: { item: ParkedItem }): VNode {
-  const { info, confirm, run } = useSession();
+  const { info, overview, confirm, run } = useSession();
   const { service, stream, key, state, expected, version } = item;
+  const hasDeadLetters = overview.data?.deadLetters.some((queue) => queue.service === service && queue.open > 0);
   const retry = (): void => run('parked/retry', { service, stream, key }, describeRetry);
   return (
     <tr>
@@ -223,6 +224,11 @@ function ParkedRow({ item }: { item: ParkedItem }): VNode {
               Retry
             </button>
           )}
+          {state === 'missing' && hasDeadLetters === true && (
+            <a class="button quiet" href={href('dead-letters', { service })}>
+              Look in dead letters
+            </a>
+          )}
           {state !== 'due' && (
             <button class="quiet" aria-label={`Skip ${stream} ${key}`} onClick={() => confirm(createSkipAction(item))}>
               Skip…
@@ -246,7 +252,7 @@ function createSkipAction({ service, stream, key, state, expected, version, park
       <p>
         {service} records {versions} as applied without running its handler, even if the event arrives or is replayed
         later. It then continues with {formatCount(state === 'missing' ? parked : parked - 1, 'parked event')}. This
-        cannot be undone.
+        cannot be undone, so first try to {state === 'missing' ? 'publish or replay the event' : 'fix the handler'}.
       </p>
     ),
     confirmLabel: 'Skip',

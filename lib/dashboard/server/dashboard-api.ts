@@ -30,6 +30,7 @@ const limits = { timeMs: 5_000, actionEntries: 1_000, searchedEvents: 50_000, pa
 /** Runs the routes on one `StanAdmin`, so that the cost for the broker does not grow with the number of viewers. */
 export class DashboardApi {
   readonly info: Pick<DashboardInfo, 'driver' | 'payloads' | 'stores'>;
+  readonly redactor: Redactor;
   private readonly admin: StanAdmin;
   private readonly shared = new SharedResults(systemClock);
   private readonly searches = pLimit(maxRunningSearches);
@@ -37,7 +38,7 @@ export class DashboardApi {
   private hasActed = false;
 
   constructor({ admin, redact, payloads }: DashboardApiOptions) {
-    const redactor = new Redactor(redact);
+    const redactor = (this.redactor = new Redactor(redact));
     // The admin's own `redact` runs first, and cannot turn the dashboard's off.
     const own = admin.redact ?? { payload: (data) => data, headers: (headers) => headers };
     this.admin = new StanAdmin({
@@ -65,7 +66,8 @@ export class DashboardApi {
     const key = JSON.stringify([route, input]);
     const read = async (): Promise<object> => limitTime<object>(reads[route](this.admin, input));
     const isSearch = route === 'events' || 'q' in input;
-    return isSearch ? this.shared.get(key, 0, () => this.search(read)) : this.shared.get(key, snapshotMs, read);
+    if (isSearch) return this.shared.get(key, 0, () => this.search(read));
+    return this.shared.get(key, route === 'dead-letters/outcome' ? 0 : snapshotMs, read);
   }
 
   async act(route: ActionRoute, input: Input, user: string): Promise<ActionResponse> {

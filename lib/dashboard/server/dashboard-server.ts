@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { currentUser } from '../../admin/shared/context.js';
 import { errorText } from '../../core/errors/describe.js';
@@ -55,11 +56,12 @@ export class DashboardServer {
       if (isAction(name)) return toJsonResponse(200, await this.act(name, request));
       const user = this.admit(request);
       if (route === undefined) throw new HttpError(404, 'STAN_NOT_FOUND', 'the dashboard has no such route');
-      if (!route.startsWith('api/')) return await this.serveFile(route, request);
+      if (!route.startsWith('api/')) return await this.serveFile(route);
       // Reads are checked too, since the app may allow any origin through CORS.
       assertSameOrigin(request.raw.headers);
       if (route === 'api/info') return toJsonResponse(200, await this.getInfo(user, request));
-      return toJsonResponse(200, await this.api.read(name as ReadRoute, readQuery(request.raw.url ?? '')));
+      const result = await this.api.read(name as ReadRoute, readQuery(request.raw.url ?? ''));
+      return toResponse(200, 'application/json', JSON.stringify(result, this.api.redactor.redactErrors));
     } catch (error) {
       const known = toHttpError(error);
       if (known === undefined) this.options.logger.error(printable(`${route ?? ''} failed: ${errorText(error)}`));
@@ -130,8 +132,8 @@ export class DashboardServer {
     return { version, label, user, readOnly: await this.isReadOnly(request), ...this.api.info };
   }
 
-  private async serveFile(route: Route, { raw }: DashboardRequest): Promise<DashboardResponse> {
-    if (route === '') return toResponse(200, 'text/html', renderPage(raw.url ?? '/'));
+  private async serveFile(route: Route): Promise<DashboardResponse> {
+    if (route === '') return toResponse(200, 'text/html', page);
     const { script, style } = await this.getFiles();
     return route === 'app.js' ? toResponse(200, 'text/javascript', script) : toResponse(200, 'text/css', style);
   }
@@ -160,30 +162,32 @@ function toAuditParameters(input: Input): Input {
   );
 }
 
-/** Links are relative to the last path segment, so that the page works under any prefix that a proxy adds or strips. */
-function renderPage(url: string): string {
-  const segment = url.replace(/\?.*/s, '').split('/').at(-1) ?? '';
-  const base = segment === '' ? '.' : `./${segment.replace(/[^\w.~%-]/g, encodeURIComponent)}`;
-  return `<!doctype html>
+/** Only the browser knows the page's path, since a proxy may add or strip a prefix and a trailing slash. */
+const loader =
+  'const base = location.origin + location.pathname.replace(/\\/?$/, "/");' +
+  'document.head.append(Object.assign(document.createElement("link"), ' +
+  '{ rel: "stylesheet", href: base + "app.css", onload: start, onerror: start }));' +
+  'function start() { import(base + "app.js").catch(() => document.body.append("The script of the dashboard could not be loaded from " + base)); }';
+
+const page = `<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>nestjs-stan</title>
 <link rel="icon" href="data:,">
-<link rel="stylesheet" href="${base}/app.css">
-<script type="module" src="${base}/app.js"></script>
+<script type="module">${loader}</script>
 </head>
 <body><noscript>The dashboard needs JavaScript.</noscript></body>
 </html>
 `;
-}
 
 const securityHeaders = {
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
   'content-security-policy':
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
+    `default-src 'none'; script-src 'self' 'sha256-${createHash('sha256').update(loader).digest('base64')}'; ` +
+    "style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
 };
 

@@ -1,9 +1,24 @@
-const defaultNames = ['password', 'secret', 'token', 'authorization', 'cookie', 'apikey'];
+import { isUtf8 } from 'node:buffer';
+
+const defaultNames = [
+  'password',
+  'passwd',
+  'secret',
+  'token',
+  'jwt',
+  'authorization',
+  'cookie',
+  'apikey',
+  'privatekey',
+];
 
 /** What replaces a secret value. */
 const redacted = '[redacted]';
 
-/** Hides the values of fields and headers whose name contains a secret word, ignoring case, `-` and `_`. */
+/**
+ * Hides the values of fields, headers and URL parameters whose name contains a secret word, ignoring case, `-` and `_`,
+ * and the credentials in URLs.
+ */
 export class Redactor {
   private readonly words: readonly string[];
 
@@ -13,13 +28,19 @@ export class Redactor {
 
   redactHeaders(headers: Readonly<Record<string, string>>): Record<string, string> {
     return Object.fromEntries(
-      Object.entries(headers).map(([name, value]) => [name, this.isSecret(name) ? redacted : value]),
+      Object.entries(headers).map(([name, value]) => [name, this.isSecret(name) ? redacted : this.redactUrls(value)]),
     );
   }
 
-  /** Returns a payload that is not JSON unchanged. */
-  redactPayload(data: Buffer): Buffer {
-    const text = data.toString();
+  /** A replacer for `JSON.stringify()`. The error of an HTTP client often quotes its URL. */
+  readonly redactErrors = (name: string, value: unknown): unknown =>
+    typeof value === 'string' && errorFields.has(name) ? this.redactUrls(value) : value;
+
+  /** In a payload that is not JSON, only URLs are redacted. */
+  redactPayload(stored: Buffer): Buffer {
+    const original = stored.toString();
+    const text = isUtf8(stored) ? this.redactUrls(original) : original;
+    const data = text === original ? stored : Buffer.from(text);
     // Most payloads have no secret, and a search reads many. Only an escape can disguise a name.
     if (!text.includes('\\') && !this.isSecret(text)) return data;
     try {
@@ -46,11 +67,27 @@ export class Redactor {
     return result + json.slice(copiedUpTo);
   }
 
+  /** It also reads JSON text, in which PHP escapes "/" and Go "&". A match never includes a quote or half of an escape. */
+  private redactUrls(text: string): string {
+    return text.replace(/:(?:\\?\/){2}(?:[^\s"\\]|\\\/|\\u0026)+/g, (url) =>
+      url
+        .replace(/^(:(?:\\?\/){2}(?:[^/?#:@]*:)?)[^/?#]*@/, `$1${redacted}@`)
+        .replace(/([?&#]|\\u0026)([\w.-]+)=(?:[^&#\\]|\\\/)*/g, (parameter, start: string, name: string) =>
+          this.isSecret(name) || signatureName.test(name) ? `${start}${name}=${redacted}` : parameter,
+        ),
+    );
+  }
+
   private isSecret(name: string): boolean {
     const normalized = normalizeName(name);
     return this.words.some((word) => normalized.includes(word));
   }
 }
+
+const errorFields = new Set(['message', 'cause', 'stack', 'error', 'finding']);
+
+/** Secret only as a parameter of a URL. */
+const signatureName = /^(key|sig|auth)$|signature|credential/i;
 
 const normalizeName = (name: string): string => name.toLowerCase().replace(/[-_]/g, '');
 

@@ -17,15 +17,20 @@ export const reads = {
     return admin.deadLetters.list(readQueueParameters(input, {}, { ...filters, ...paging }));
   },
   'dead-letters/entry': (admin, input) => admin.deadLetters.entry(readQueueParameters(input, { sequence }, {})),
+  'dead-letters/outcome': (admin, input) =>
+    admin.deadLetters.outcome(readQueueParameters(input, { last: sequence }, {})),
   events: (admin, input) => {
     const selectors = { id: text, key: text, where: text, sequence };
-    const { since, ...query } = readParameters(input, { subject }, { ...selectors, since: duration, ...paging });
-    if (Object.keys(selectors).filter((name) => name in query).length !== 1)
+    const optional = { ...selectors, since: duration, order: oneOf('oldest', 'newest'), ...paging };
+    const { since, ...query } = readParameters(input, { subject }, optional);
+    const given = Object.keys(selectors).filter((name) => name in query).length;
+    if (given > 1 || (given === 0 && query.order !== 'newest'))
       throw invalidParameter('expected exactly one of the parameters "id", "key", "where" and "sequence"');
     return admin.events({ ...query, sinceMs: since });
   },
   outbox: (admin, input) => admin.outbox.list(readParameters(input, {}, waiting)),
   parked: (admin, input) => admin.parked.list(readParameters(input, {}, waiting)),
+  schedules: (admin, input) => admin.schedules.list(readParameters(input, {}, waiting)),
   delayed: (admin, input) => admin.delayed.list(readParameters(input, {}, waiting)),
 } satisfies Record<string, (admin: StanAdmin, input: Input) => Promise<object>>;
 
@@ -46,6 +51,7 @@ export const actions = {
   pause: (admin, input, by) =>
     admin.pause({ ...readParameters(input, { service: text, subject }, { forMs: wholeNumber(1, 1e13) }), by }),
   resume: (admin, input) => admin.resume(readParameters(input, { service: text, subject }, {})),
+  'schedules/run': (admin, input) => admin.schedules.run(readParameters(input, { service: text, subject }, {})),
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/discard': (admin, input) =>
     admin.outbox.discard(readParameters(input, { service: text, subject, id: text }, {})),

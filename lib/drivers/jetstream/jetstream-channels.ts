@@ -297,6 +297,7 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     isStalled: !isOffline && maxInFlight > 0 && unacked >= maxInFlight,
     sinceAckMs: getServerTimeMs(consumer) - Date.parse(ackFloor?.last_active ?? consumer.created),
     redelivered: consumer.num_redelivered ?? 0,
+    deliveries: consumer.delivered.consumer_seq,
     ...getStart(consumer),
     readers: [
       {

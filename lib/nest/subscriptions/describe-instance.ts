@@ -20,7 +20,8 @@ export function describeInstance(
     handlers: handlers.slice(0, maxHandlers).flatMap(({ service, subject, subscription }) => {
       if (subscription === undefined) return [];
       const { handler, running, waiting } = subscription.load();
-      return { service, subject, handler, running, waiting, failing: subscription.listFailingEvents().length };
+      const failing = subscription.listFailingEvents().length;
+      return { service, subject, handler, isReceiving: subscription.isReceiving, running, waiting, failing };
     }),
     problems: problems
       .flatMap((problem) => (problem.kind === undefined ? attribute(problem.text, handlers) : problem))

@@ -70,6 +70,48 @@ contract(
       },
     );
 
+    it('reports how many replayed events were handled, and how many failed again', async () => {
+      let brokenBelow = 5;
+      const { service, subject, client } = await startService(({ id }) => {
+        if (id < brokenBelow) throw new NonRetriableException('not saved');
+      });
+      const { deadLetters } = createAdmin();
+      await emitAll(
+        client,
+        subject,
+        upTo(5).map((id) => ({ id })),
+      );
+      await eventually(async () => (await deadLetters.list({ service })).items.length === 5, patiently);
+      brokenBelow = 2;
+      const { done: last } = await deadLetters.replay({ service, all: true });
+      const outcome = { handled: 3, failedAgain: 2, pending: 0 };
+      await eventually(async () => expect(await deadLetters.outcome({ service, last })).toEqual(outcome), patiently);
+
+      brokenBelow = 0;
+      const { err } = await runCommand(t.broker, 'dead-letters', 'replay', '--all', '--service', service);
+      expect(err).toMatch(/sent to every service .* --handler/);
+    });
+
+    it('searches from the newest event, page by page', async () => {
+      const subject = fresh('placed');
+      await emitAll(
+        await t.client(),
+        subject,
+        upTo(300).map((id) => ({ id, kind: id % 70 })),
+      );
+      const admin = createAdmin();
+      const ids: number[][] = [];
+      let cursor: string | undefined;
+      do {
+        const page = await admin.events({ subject, where: 'kind=0', order: 'newest', limit: 2, cursor });
+        ids.push(page.items.map(({ payload }) => JSON.parse(payload.text).id));
+        cursor = page.next;
+      } while (cursor !== undefined);
+      expect(ids).toEqual([[280, 210], [140, 70], [0]]);
+      const { items } = await admin.events({ subject, order: 'newest', limit: 2 });
+      expect(items.map(({ payload }) => JSON.parse(payload.text).id)).toEqual([299, 298]);
+    });
+
     it('does not claim that a service handled an event that is older than its subscription', async () => {
       const [service, subject] = [fresh('audit'), fresh('placed')];
       const start = (name: string, startAt: 'first' | 'lastReceived', seen: unknown[]) =>

@@ -39,13 +39,15 @@ contract(
       await emitAll(client, subject, ['bad', 'good']);
       const findings = async () =>
         JSON.parse((await run('doctor', '--json')).out).filter(
-          (finding: { service: string; rule: string }) => finding.service === service && finding.rule === 'failing',
+          (finding: { service: string }) => finding.service === service,
         );
       await eventually(async () => {
         expect(await findings()).toMatchObject([
           {
             subject,
-            finding: expect.stringMatching(/^event 1 is past maxDeliveries .*Error: the partner timed out/),
+            finding: expect.stringMatching(
+              /event 1 (is past maxDeliveries|keeps failing) .*Error: the partner timed out/,
+            ),
             remedy: expect.stringContaining(`dead-letters add ${subject} --service ${service} --sequence 1`),
           },
         ]);

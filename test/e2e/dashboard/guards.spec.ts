@@ -303,8 +303,12 @@ describe.each(['Express', 'Fastify'] as const)('StanDashboardModule on %s', (ada
       },
     );
     const page = await call(dashboard, '');
-    expect(page.text).toContain('src="./events/app.js"');
-    expect(page.headers['content-security-policy']).toMatch(/^default-src 'none'; script-src 'self'; style/);
+    expect((await call({ url: `${dashboard.url}/` }, '')).text).toBe(page.text);
+    expect((await call(dashboard, 'app.js')).status).toBe(200);
+    expect((await call(dashboard, 'other')).status).toBe(404);
+    expect(page.headers['content-security-policy']).toMatch(
+      /^default-src 'none'; script-src 'self' 'sha256-\S+'; style/,
+    );
     expect((await call(dashboard, 'api/overview')).body).toMatchObject({ subscriptions: [], unavailable: [] });
   });
 });

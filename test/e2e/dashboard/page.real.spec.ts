@@ -1,8 +1,10 @@
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Controller } from '@nestjs/common';
+import type { Type } from '@nestjs/common';
 import axe from 'axe-core';
 import { NonRetriableException, StanCron, StanOutbox } from 'nestjs-stan';
+import type { StanServiceOptions } from 'nestjs-stan';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -13,6 +15,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { startDashboardCommand } from '../../support/dashboard.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
+import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { eventually } from '../../support/wait.js';
 
@@ -76,7 +79,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
         const page = await open(await startProxy(dashboard.url));
         const main = page.getByRole('main');
 
-        await shows(page.getByRole('region', { name: 'Findings' }), /billing.*31 open dead letters/);
+        await shows(page.getByRole('region', { name: 'Findings' }), /Dead letters: billing 31 open dead letters/);
         await checkLayout(page);
         await pressByKeyboard(page, 'Open dead letters');
         await shows(main, /2 causes .* 30 order \S+ has no currency.* "paymentToken": redacted/);
@@ -100,13 +103,13 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
         await shows(page.locator(':focus'), /^Replay 30…$/);
         await page.keyboard.press('Enter');
         await pressByKeyboard(page, 'Replay 30');
-        await shows(main, /1 cause .*Replayed 30 dead letters\./);
+        await shows(main, /1 cause .*Replayed 30 dead letters\. 30 handled/);
         await eventually(() => expect(handled.toSorted()).toEqual(orders.map(({ id }) => id).sort()), patient);
         expect(dashboard.audit()).toMatchObject([{ action: 'dead-letters/replay', target: 'handler', done: 30 }]);
       });
 
       if (row.name === 'jetstream')
-        it("shows a handler's schedule, backoff and rate limit", async () => {
+        it("shows a handler's schedule, backoff and rate limit, and runs a job on request", async () => {
           @Controller()
           class Reports {
             @StanCron('reports.send', '0 2 1 1 *', { backoffMs: [60_000, 7_200_000], rateLimit: 'mail' })
@@ -114,10 +117,114 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           }
           const rateLimiters = { mail: { consume: () => Promise.resolve() } };
           await startServiceApp(broker, { options: { service: 'reports', rateLimiters }, controllers: [Reports] });
-          const page = await open((await startDashboardCommand(broker, [])).url);
+          const page = await open((await startDashboardCommand(broker, ['--allow-writes'])).url);
           await page.getByRole('searchbox', { name: 'Filter by service or subject' }).fill('reports');
           const timing = /0 2 1 1 \* \(UTC\), next at .*Retries after 60 s, 2 h.*Rate limit: mail/;
           await shows(page.getByRole('region', { name: 'Subscriptions' }), timing);
+
+          await page.getByRole('link', { name: 'reports.send' }).click();
+          await shows(page.getByRole('region', { name: 'Schedule' }), /No run is stored/);
+          await page.getByRole('button', { name: 'Run now…' }).click();
+          await page.getByRole('button', { name: 'Run', exact: true }).click();
+          await shows(page.getByRole('region', { name: 'Schedule' }), /Last run .*manual Succeeded/);
+        });
+
+      if (row.name === 'jetstream')
+        it('leads from each of five incidents at once to its cause, and to its repair', async () => {
+          const own = await row.start();
+          cleanUpAfterTest(() => own.close());
+          const start = (service: string, controller: Type, more: Partial<StanServiceOptions> = {}) =>
+            startServiceApp(own, { options: { service, drainTimeoutMs: 100, ...more }, controllers: [controller] });
+          const fail = (message: string) => () => Promise.reject(new Error(message));
+          let runs = 0;
+          @Controller()
+          class Reports {
+            @StanCron('report.build', '* * * * * *')
+            build(): void {
+              runs += 1;
+            }
+          }
+          const slowly = () => new Promise((resolve) => setTimeout(resolve, 500));
+          const { client } = await start(
+            'search',
+            listenerFor('product.updated', { concurrency: 1, maxInFlight: 2, ackWaitMs: 5_000 }, slowly),
+          );
+          await emitAll(client, 'product.updated', upTo(100));
+          const timer = setInterval(() => client.emit('product.updated', {}), 100);
+          cleanUpAfterTest(() => clearInterval(timer));
+          await start(
+            'hooks',
+            listenerFor('webhook.due', { backoffMs: [3_600_000] }, fail('the partner responded with 503')),
+          );
+          const rateLimiters = { provider: { consume: fail('Redis is down') } };
+          await start(
+            'mail',
+            listenerFor('mail.due', { rateLimit: 'provider' }, () => 0),
+            { rateLimiters },
+          );
+          await start(
+            'orders',
+            listenerFor('ticket.created', { ackMode: 'manual', ackWaitMs: 1_000 }, () => 0),
+          );
+          const reports = await start('reports', Reports);
+          await emitAll(
+            client,
+            'webhook.due',
+            upTo(250).map((id) => ({ customer: `customer-${id}` })),
+          );
+          for (const subject of ['mail.due', 'ticket.created']) await emitAll(client, subject, upTo(5));
+          await eventually(() => runs > 0, patient);
+          await reports.close();
+          await eventually(
+            async () => {
+              const { out, exitCode } = await runCommand(own, 'doctor', '--json');
+              const rules = ['stalled', 'schedule-missed', 'unhealthy', 'backlog-growing', 'no-limits', 'retrying'];
+              expect([exitCode, JSON.parse(out).map(({ rule }) => rule)]).toEqual([1, rules]);
+            },
+            { timeoutMs: 60_000 },
+          );
+
+          const dashboard = await startDashboardCommand(own, ['--allow-writes']);
+          const page = await open(dashboard.url);
+          const main = page.getByRole('main');
+          await shows(main, /^1 error, 3 warnings and 1 failing subscription/);
+          expect(await main.innerText()).not.toMatch(/Up to date|nestjs-stan /);
+          await page.setViewportSize({ width: 375, height: 900 });
+          expect(await page.locator('.scroll').evaluate((table) => table.scrollWidth - table.clientWidth)).toBe(0);
+          await page.setViewportSize({ width: 1360, height: 900 });
+          const follow = async (title: string) => {
+            await page.getByRole('navigation').getByRole('link', { name: 'Overview' }).click();
+            await page.getByRole('listitem').filter({ hasText: title }).getByRole('link').click();
+          };
+
+          await follow('Stalled: orders');
+          await shows(
+            main,
+            /^orders on ticket\.created Stalled .*must call context\.ack\(\).* Instances .*Listener\.handle/,
+          );
+          await follow('Health is degraded: mail');
+          await shows(main, /^mail on mail\.due Failing .*rate limiter "provider" fails: Redis is down/);
+          await follow('Backlog is growing: search');
+          await shows(
+            main,
+            /Falling behind .*raise concurrency.* In per second [\d.]+ Out per second [\d.]+ .*Not sent yet/,
+          );
+          await follow('Job is not running: reports');
+          await shows(main, /^reports on report\.build Offline .*has missed its run .*No instance is running/);
+          await follow('Events are being retried: hooks');
+          await shows(
+            main,
+            /250 failing .* 20 of 250 .*#1 Error: the partner responded with 503 1 of 2 .*, in \d+ min/,
+          );
+          await checkLayout(page);
+          await page.getByRole('button', { name: 'Dead-letter event 1', exact: true }).click();
+          await page.getByRole('button', { name: 'Dead-letter 1' }).click();
+          await shows(main, /hooks will dead-letter the event/);
+          expect(dashboard.audit()).toMatchObject([
+            { action: 'dead-letters/add', service: 'hooks', sequences: [1], done: 1 },
+          ]);
+          await page.getByRole('link', { name: '#2', exact: true }).click();
+          await shows(main, /hooks Failing .*responded with 503.*customer-1/);
         });
 
       it('pauses and resumes a subscription, and offers no action when read-only', async () => {
@@ -315,6 +422,16 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       expect(await press('Dead-letter…', 'Dead-letter 1')).toEqual(['dead-letters/add', added]);
     });
 
+    it.each(['group=gone', 'subject=b'])('offers no action on another cause for a link with %s', async (filter) => {
+      const group = { id: 'g', subject: 'a', error: { name: 'Error', message: '' }, open: 7, lastAt: at };
+      const page = await openScripted(`#/dead-letters?service=billing&${filter}`, {
+        overview: () => overview([]),
+        'dead-letters/groups': () => ({ items: [group], partial: false }),
+      });
+      await shows(page.getByRole('main'), /1 cause .* has no open dead letters/);
+      expect(await page.getByRole('button', { name: /Drop|Replay/ }).count()).toBe(0);
+    });
+
     it('repeats a long replay with its progress until the user stops it', async () => {
       const error = { name: 'Error', message: 'failed' };
       const group = {
@@ -376,11 +493,11 @@ async function assertAccessible(page: Page): Promise<void> {
   }
 }
 
-/** A reverse proxy that serves `target` under /ops/, and strips that path. */
+/** A reverse proxy that serves `target` under /ops, and strips that path. Its URL has no trailing slash. */
 async function startProxy(target: string): Promise<string> {
   const proxy = createServer((incoming, outgoing) => {
     const { method, headers, url = '' } = incoming;
-    if (!url.startsWith('/ops/')) return void outgoing.writeHead(404).end();
+    if (!/^\/ops(\/|$)/.test(url)) return void outgoing.writeHead(404).end();
     const forwarded = request(target + url.slice('/ops/'.length), { method, headers, agent: false }, (response) =>
       response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers)),
     );
@@ -388,5 +505,5 @@ async function startProxy(target: string): Promise<string> {
   });
   await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
   cleanUpAfterTest(() => proxy.close().closeAllConnections());
-  return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/ops/`;
+  return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/ops`;
 }

@@ -6,13 +6,33 @@ const redactor = new Redactor(['card_number']);
 const redact = (text: string) => redactor.redactPayload(Buffer.from(text)).toString();
 
 describe('Redactor', () => {
-  it.each(['password', 'newPassword', 'API-Key', 'api_key', 'x-auth-TOKEN', 'Set-Cookie', 'cardNumber'])(
-    'hides the field and the header %s',
-    (name) => {
-      expect(redact(`{"${name}":"a","id":1}`)).toBe(`{"${name}":"[redacted]","id":1}`);
-      expect(redactor.redactHeaders({ [name]: 'a', id: '1' })).toEqual({ [name]: '[redacted]', id: '1' });
-    },
-  );
+  it.each([
+    'password',
+    'newPassword',
+    'API-Key',
+    'api_key',
+    'x-auth-TOKEN',
+    'Set-Cookie',
+    'cardNumber',
+    'privateKey',
+    'passwd',
+    'jwt',
+  ])('hides the field and the header %s', (name) => {
+    expect(redact(`{"${name}":"a","id":1}`)).toBe(`{"${name}":"[redacted]","id":1}`);
+    expect(redactor.redactHeaders({ [name]: 'a', id: '1' })).toEqual({ [name]: '[redacted]', id: '1' });
+  });
+
+  it.each([
+    ['postgres://app:hunter2@db/orders', 'postgres://app:[redacted]@db/orders'],
+    ['https://hunter2@host/a@b', 'https://[redacted]@host/a@b'],
+    ['https://host:8080/a?id=1&access_token=hunter2&b=2', 'https://host:8080/a?id=1&access_token=[redacted]&b=2'],
+    ['https://host/a?X-Amz-Signature=hunter2', 'https://host/a?X-Amz-Signature=[redacted]'],
+    [String.raw`https:\/\/host\/?a=1\u0026key=hunter\/2`, String.raw`https:\/\/host\/?a=1\u0026key=[redacted]`],
+  ])('hides the secret in %s, in payloads, headers and errors', (url, shown) => {
+    expect(redact(`{"url":"${url}","id":1}`)).toBe(`{"url":"${shown}","id":1}`);
+    expect(redactor.redactHeaders({ callback: url })).toEqual({ callback: shown });
+    expect(redactor.redactErrors('message', `POST ${url} failed`)).toBe(`POST ${shown} failed`);
+  });
 
   it('keeps the digits and whitespace of everything else', () => {
     expect(redact('{ "id": 9007199254740993, "token" : 12 , "total": 19.90 }')).toBe(

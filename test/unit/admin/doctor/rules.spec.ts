@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { examine } from '../../../../lib/admin/doctor/rules.js';
+import { toKey } from '../../../../lib/admin/doctor/snapshot.js';
 
 const healthy = { state: 'STANDALONE', storeType: 'FILE', channels: 1, maxChannels: 100, open_fds: 10, max_fds: 1_000 };
 const rulesFor = (server) =>
@@ -59,7 +60,7 @@ it('reports that losses cannot be detected on a shared stream with limits', () =
   expect(findRules({ limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual([]);
 });
 
-it('reports unlimited JetStream streams with their growth, except those that must keep everything', () => {
+it('reports unlimited JetStream streams in one note, except those that must keep everything', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const channel = { events: 1, bytes: 1, firstSequence: 1, lastSequence: 1, subscriptions: [], limits: noLimits };
   const channels = [
@@ -70,8 +71,12 @@ it('reports unlimited JetStream streams with their growth, except those that mus
   ];
   const state = { channels, unavailable: [], deadLetters: new Map([['orders:dead', 0]]), pauses: new Map() };
   expect(examine(state)).toMatchObject([
-    { severity: 'info', rule: 'no-limits', subject: 'tickets', finding: expect.stringContaining('by 2.5 MB a day') },
-    { severity: 'info', rule: 'no-limits', subject: 'orders', finding: 'its stream keeps every event' },
+    {
+      severity: 'info',
+      rule: 'no-limits',
+      subject: 'tickets',
+      finding: 'its stream keeps every event, and grows by 2.5 MB a day; 1 more stream has no limits',
+    },
   ]);
   expect(examine({ ...state, server: healthy })).toEqual([]);
 });
@@ -169,6 +174,37 @@ describe('findings about a service', () => {
     const failing = [{ service: 'mail', subject: 'paid', sequence: 1, deliveries: 2, error: 'no', ...report }];
     const found = find([channel([subscription('mail', { total })])], { failing });
     expect(found.map(({ severity, rule }) => `${severity} ${rule}`)).toEqual(expected);
+  });
+
+  it('name an event once, although several rules apply to it', () => {
+    const event = { service: 'mail', subject: 'paid', sequence: 1, deliveries: 2, maxDeliveries: 2, isStalled: true };
+    const found = find([channel([subscription('mail', { total: 2 })])], { failing: [event] });
+    expect(found).toMatchObject([{ rule: 'stalled', event: { subject: 'paid', sequence: 1 } }]);
+  });
+
+  it.each([
+    [-1_000, 'warning schedule-missed'],
+    [60_000, 'info stopped'],
+  ])('for a stopped job that is due in %d ms are "%s"', (dueInMs, expected) => {
+    const job = subscription('reports', { isOffline: true, total: 0 });
+    const schedules = new Map([[toKey(job), { nextDueAt: new Date(Date.now() + dueInMs).toISOString() }]]);
+    expect(find([channel([job])], { schedules }).map(({ severity, rule }) => `${severity} ${rule}`)).toEqual([
+      expected,
+    ]);
+  });
+
+  it('include a problem of several instances once, with advice that has no command', () => {
+    const instances = [3, 4].map((count) => {
+      const text = `the broker refuses ${count} events: run nestjs-stan outbox list to see why`;
+      return { clientId: `mail-${count}`, services: ['mail'], problems: [{ text }] };
+    });
+    expect(find([], { instances })).toMatchObject([
+      {
+        finding: 'the broker refuses 3 events',
+        remedy: 'run nestjs-stan outbox list to see why',
+        advice: 'read the log of "mail-3"',
+      },
+    ]);
   });
 
   it('include a handler that hangs on an event that is already acked, as a parked one is', () => {

@@ -1,0 +1,122 @@
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import type { DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
+import type { Finding, Overview, ServiceLag } from '../../admin/api/overview.js';
+import { covers } from '../../core/options/subject-patterns.js';
+import { Tag } from './components.js';
+import { capitalize, formatCount, formatError, formatNumber, formatTime } from './format.js';
+import { href } from './location.js';
+import { getQueueName, toQueue } from './queue.js';
+import { useSession } from './session.js';
+import { useResource } from './use-resource.js';
+
+const maxShownFindings = 6;
+/** These notes explain a row that is red or yellow. Other notes are folded away. */
+const shownNotes = ['retrying', 'stopped'];
+
+export function Findings({ findings }: { findings: readonly Finding[] }): VNode | null {
+  const [isExpanded, setExpanded] = useState(false);
+  if (findings.length === 0) return null;
+  const groups = groupFindings(findings);
+  const problems = groups.filter(([{ severity, rule }]) => severity !== 'info' || shownNotes.includes(rule));
+  const first = problems.slice(0, maxShownFindings);
+  const hidden = formatCount(groups.length - first.length, problems.length > first.length ? 'more finding' : 'note');
+  return (
+    <section class="card" aria-label="Findings">
+      <ul class="findings">
+        {(isExpanded ? groups : first).map((group) => (
+          <FindingItem group={group} key={toGroupKey(group[0])} />
+        ))}
+      </ul>
+      {groups.length > first.length && (
+        <div class="foot">
+          <button class="quiet" aria-expanded={isExpanded} onClick={() => setExpanded(!isExpanded)}>
+            {isExpanded ? 'Hide' : 'Show'} {hidden}
+          </button>
+        </div>
+      )}
+    </section>
+  );
+}
+
+type FindingGroup = [Finding, ...Finding[]];
+
+export function groupFindings(findings: readonly Finding[]): FindingGroup[] {
+  const groups = new Map<string, FindingGroup>();
+  for (const finding of findings)
+    groups.set(toGroupKey(finding), [...(groups.get(toGroupKey(finding)) ?? []), finding] as FindingGroup);
+  return [...groups.values()];
+}
+
+/** A service that is down is one failure, however many subjects it has. So is a blocked outbox. */
+function toGroupKey({ rule, service, subject, finding }: Finding): string {
+  if (['offline', 'schedule-missed', 'stopped'].includes(rule)) return `down ${service}`;
+  if (rule.startsWith('outbox')) return `outbox ${service}`;
+  return [rule, service, subject, finding].join();
+}
+
+export function isAbout({ service, subject }: Finding, row: Pick<ServiceLag, 'service' | 'subject'>): boolean {
+  return service === row.service && (subject === undefined || subject === row.subject || covers(row.subject, subject));
+}
+
+function FindingItem({ group: [finding, ...others] }: { group: FindingGroup }): VNode {
+  const { overview } = useSession();
+  const { severity, rule, title = rule } = finding;
+  const found = overview.data?.deadLetters.find(({ queue }) => rule === 'dead-letters' && queue === finding.subject);
+  const queue = found && toQueue(found);
+  const { service, subject } = queue === undefined ? finding : { service: getQueueName(queue), subject: undefined };
+  const groups = useResource<DeadLetterPage<DeadLetterGroup>>(queue && 'dead-letters/groups', { ...queue, limit: 1 });
+  const text = finding.finding.replace(/(?<![\w.#-])\d{4,}(?= (events|open|bytes|parked|waiting|more))/g, (digits) =>
+    formatNumber(Number(digits)),
+  );
+  const cause = groups.data?.items[0];
+  const link: Link = queue
+    ? ['Open dead letters', href('dead-letters', { ...queue })]
+    : getLink(finding, overview.data);
+  const moreSubjects = others.filter((other) => other.subject !== undefined).length;
+  return (
+    <li>
+      <Tag tone={severity}>{severity === 'info' ? 'Note' : capitalize(severity)}</Tag>
+      <div>
+        <p>
+          <b>{title}</b>
+          {(service ?? subject) !== undefined && ': '}
+          {service}
+          {service !== undefined && subject !== undefined && ' on '}
+          {subject !== undefined && <code>{subject}</code>}
+          {moreSubjects > 0 && ` and ${formatCount(moreSubjects, 'more subject')}`}
+        </p>
+        <p class="small clamp">
+          {[text, ...others.filter((other) => other.subject === undefined).map((other) => other.finding)].map(
+            (part) => `${capitalize(part)}. `,
+          )}
+          {cause !== undefined &&
+            `${formatNumber(cause.open)} since ${formatTime(cause.firstAt, 'minutes')} with ${formatError(cause.error)}`}
+        </p>
+        <p class="dim small">{capitalize(finding.advice ?? finding.remedy)}.</p>
+      </div>
+      {link !== undefined && link[1] !== location.hash && (
+        <a class="button" href={link[1]}>
+          {link[0]}
+        </a>
+      )}
+    </li>
+  );
+}
+
+type Link = [label: string, href: string] | undefined;
+
+/** A finding about the server's configuration has no repair in the page. */
+function getLink(finding: Finding, overview: Overview | undefined): Link {
+  const { rule, service, subject, event } = finding;
+  if (rule.startsWith('outbox')) return ['Open outbox', href('waiting', { service })];
+  if (/version|parked/.test(rule)) return ['Open parked events', href('waiting', { service })];
+  if (rule.startsWith('delayed')) return ['Open delayed events', href('waiting')];
+  if (event !== undefined && rule !== 'retrying') return ['Open event', href('find', { ...event })];
+  const rows = overview?.subscriptions.filter((row) => isAbout(finding, row)) ?? [];
+  const row =
+    rows.find((one) => one.subject === subject) ?? (subject !== undefined || rows.length === 1 ? rows[0] : undefined);
+  if (row !== undefined) return ['Open subscription', href('subscription', { service, subject: row.subject })];
+  const name = service ?? subject;
+  return name === undefined ? undefined : ['Show subscriptions', href('', { q: name })];
+}

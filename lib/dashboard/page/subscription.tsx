@@ -1,0 +1,281 @@
+import type { ComponentChildren, VNode } from 'preact';
+import type { EventPage, EventState } from '../../admin/api/events.js';
+import type { Overview } from '../../admin/api/overview.js';
+import type { SchedulePage } from '../../admin/api/schedules.js';
+import { isPattern } from '../../core/options/subject-patterns.js';
+import { Empty, Loaded, Table, Tag, Unavailable } from './components.js';
+import type { Tone } from './components.js';
+import { Findings, isAbout } from './findings.js';
+import { formatDuration, formatNumber, formatTime, getAgeMs } from './format.js';
+import { createAddAction, describeState } from './found-event.js';
+import { href } from './location.js';
+import type { Filters } from './location.js';
+import { useSession } from './session.js';
+import type { Action } from './session.js';
+import { DeadLetterCount, describeTiming, PauseButton, StateTag } from './subscriptions.js';
+import { getRates, toRows, Trend } from './trend.js';
+import type { SubscriptionRow } from './trend.js';
+import { useResource } from './use-resource.js';
+
+export function SubscriptionScreen({ filters: { service = '', subject = '' } }: { filters: Filters }): VNode {
+  const { overview } = useSession();
+  return (
+    <Loaded resource={overview} name="The subscription">
+      {(data) => {
+        // Without a queue group, each instance has a subscription of its own.
+        const rows = toRows(data).filter((row) => row.service === service && row.subject === subject);
+        if (rows.length === 0) return <Empty title={`No subscription of ${service} on ${subject} was found`} />;
+        return (
+          <>
+            {rows.map((row, index) => (
+              <Subscription row={row} overview={data} isFirst={index === 0} key={row.key} />
+            ))}
+            {!isPattern(subject) && <LatestEvents service={service} subject={subject} />}
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function Subscription({
+  row,
+  overview,
+  isFirst,
+}: {
+  row: SubscriptionRow;
+  overview: Overview;
+  isFirst: boolean;
+}): VNode {
+  const { info } = useSession();
+  const { service, subject, instances = [] } = row;
+  const [rateIn = '…', rateOut = '…'] =
+    getRates(row)?.map((rate) => formatNumber(Number(rate.toFixed(rate < 10 ? 1 : 0)))) ?? [];
+  const figures = {
+    'In per second': rateIn,
+    'Out per second': rateOut,
+    Behind: formatNumber(row.behind),
+    Unacked: formatNumber(row.unacked),
+    'Dead letters': <DeadLetterCount row={row} overview={overview} />,
+    Backlog: <Trend row={row} />,
+  };
+  return (
+    <>
+      <div class="row">
+        <h1>
+          {service} on {subject}
+        </h1>
+        <StateTag row={row} overview={overview} />
+        <span class="grow title dim small">{describeTiming(row).join(' · ')}</span>
+        {!info.readOnly && <PauseButton row={row} />}
+      </div>
+      {isFirst && <Findings findings={overview.findings.filter((finding) => isAbout(finding, row))} />}
+      <dl class="card pad figures">
+        {Object.entries(figures).map(([name, value]) => (
+          <div key={name}>
+            <dt class="dim small">{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+      {row.cron !== undefined && <Schedule row={row} />}
+      <FailingEvents row={row} />
+      <Card title="Instances">
+        {instances.length === 0 ? (
+          <Empty title={row.offline ? 'No instance is running' : 'No instance has replied'}>
+            {!row.offline && 'Other clients and releases before 0.3.0 do not report.'}
+          </Empty>
+        ) : (
+          <Table
+            label="Table of instances"
+            columns={['Instance', 'Handler', '>Running', '>Waiting', '>Failing']}
+            isStacked
+          >
+            {instances
+              .toSorted((a, b) => a.clientId.localeCompare(b.clientId))
+              .map(({ clientId, handler, running, waiting, failing }) => (
+                <tr key={clientId}>
+                  <th scope="row">{clientId}</th>
+                  <td class="mono line">{handler}</td>
+                  {Object.entries({ Running: running, Waiting: waiting, Failing: failing }).map(([label, count]) => (
+                    <td class="num" data-label={label} key={label}>
+                      {formatNumber(count)}
+                    </td>
+                  ))}
+                </tr>
+              ))}
+          </Table>
+        )}
+      </Card>
+    </>
+  );
+}
+
+function Card({
+  title,
+  aside,
+  children,
+}: {
+  title: string;
+  aside?: ComponentChildren;
+  children: ComponentChildren;
+}): VNode {
+  return (
+    <section class="card" aria-label={title}>
+      <div class="head row">
+        <h2 class="grow">{title}</h2>
+        {aside}
+      </div>
+      {children}
+    </section>
+  );
+}
+
+function Schedule({ row: { service, subject } }: { row: SubscriptionRow }): VNode {
+  const { info, confirm } = useSession();
+  const page = useResource<SchedulePage>('schedules', { service, subject });
+  const action: Action = {
+    title: `Run ${subject} now?`,
+    content: <p>One instance of {service} runs the job. Its schedule does not change.</p>,
+    confirmLabel: 'Run',
+    route: 'schedules/run',
+    body: () => ({ service, subject }),
+    describeResult: () => `A run of ${subject} was requested.`,
+  };
+  return (
+    <Card title="Schedule" aside={!info.readOnly && <button onClick={() => confirm(action)}>Run now…</button>}>
+      <Loaded resource={page} name="The last run">
+        {({ items: [{ lastRun } = {}], unavailable }) => {
+          if (lastRun === undefined)
+            return unavailable.length > 0 ? <Unavailable sources={unavailable} /> : <Empty title="No run is stored" />;
+          const { sequence, storedAt, isManual, state, error } = lastRun;
+          const [tone, label] = runResults[state] ?? ['waiting', 'Waiting'];
+          return (
+            <p class="pad row">
+              <a href={href('find', { subject, sequence })}>Last run</a> {formatTime(storedAt)}
+              {isManual && ', manual'} <Tag tone={tone}>{label}</Tag> {error}
+            </p>
+          );
+        }}
+      </Loaded>
+    </Card>
+  );
+}
+
+const runResults: Partial<Record<EventState, readonly [Tone, string]>> = {
+  sent: ['waiting', 'Running'],
+  failing: ['warning', 'Failing'],
+  acked: ['info', 'Ended'],
+  handled: ['ok', 'Succeeded'],
+  'handled-after-replay': ['ok', 'Succeeded after a replay'],
+  'dead-lettered': ['error', 'Failed'],
+};
+
+function FailingEvents({ row: { service, failing = 0, failingEvents = [] } }: { row: SubscriptionRow }): VNode | null {
+  const { info, confirm } = useSession();
+  if (failing === 0) return null;
+  const shown = (
+    <span class="dim small">
+      {failingEvents.length} of {formatNumber(failing)}
+    </span>
+  );
+  return (
+    <Card title="Failing and waiting events" aside={shown}>
+      {failingEvents.length === 0 ? (
+        <Empty title="These events wait in backoff">
+          They failed before the running instances started, so their errors are unknown.
+        </Empty>
+      ) : (
+        <Table
+          label="Table of failing events"
+          columns={['Event', 'Error', '>Attempt', 'Next try', '_Actions']}
+          isStacked
+        >
+          {failingEvents.map((event) => {
+            const { subject, sequence, state, error, deliveries, maxDeliveries, retryAt } = event;
+            return (
+              <tr key={sequence}>
+                <th scope="row">
+                  <a href={href('find', { subject, sequence })}>#{sequence}</a>
+                </th>
+                <td class="wrap small line">{state === 'hanging' ? 'Its handler does not return' : error}</td>
+                <td class="num" data-label="Attempt">
+                  {deliveries}
+                  {maxDeliveries !== undefined && ` of ${maxDeliveries}`}
+                </td>
+                <td data-label="Next try">{describeRetry(retryAt)}</td>
+                <td class="num">
+                  {event.canDeadLetter && !info.readOnly && (
+                    <button
+                      class="quiet"
+                      aria-label={`Dead-letter event ${sequence}`}
+                      onClick={() => confirm(createAddAction(event, service))}
+                    >
+                      Dead-letter…
+                    </button>
+                  )}
+                </td>
+              </tr>
+            );
+          })}
+        </Table>
+      )}
+    </Card>
+  );
+}
+
+function describeRetry(retryAt: string | undefined): string {
+  if (retryAt === undefined) return '–';
+  const leftMs = -getAgeMs(retryAt);
+  return leftMs > 0 ? `${formatTime(retryAt)}, in ${formatDuration(leftMs)}` : 'due';
+}
+
+function LatestEvents({ service, subject }: { service: string; subject: string }): VNode {
+  // Tracing events takes several requests, so this is not polled.
+  const page = useResource<EventPage>('events', { subject, order: 'newest', limit: 10 }, { polls: false });
+  return (
+    <Card
+      title="Latest events"
+      aside={
+        <button class="quiet" onClick={page.reload}>
+          Refresh
+        </button>
+      }
+    >
+      <Loaded resource={page} name="The latest events">
+        {({ items }) =>
+          items.length === 0 ? (
+            <Empty title="No events are stored" />
+          ) : (
+            <Table label="Table of latest events" columns={['Event', 'Stored', 'State', 'Payload']} isStacked>
+              {items.map((event) => {
+                const { sequence, storedAt, payload, deadLetters } = event;
+                const at = event.services.find((one) => one.service === service);
+                const [tone, label] =
+                  at === undefined
+                    ? (['info', 'Unknown'] as const)
+                    : describeState(
+                        event,
+                        at,
+                        deadLetters.findLast((one) => one.service === service),
+                      );
+                return (
+                  <tr key={sequence}>
+                    <th scope="row">
+                      <a href={href('find', { subject, sequence })}>#{sequence}</a>
+                    </th>
+                    <td>{formatTime(storedAt)}</td>
+                    <td>
+                      <Tag tone={tone}>{label}</Tag>
+                    </td>
+                    <td class="mono cut fill line">{payload.text.slice(0, 200)}</td>
+                  </tr>
+                );
+              })}
+            </Table>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
