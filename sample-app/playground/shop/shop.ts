@@ -1,5 +1,7 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { StanBroker } from 'nestjs-stan/broker';
+import { LmdbStore, StanBroker } from 'nestjs-stan/broker';
 import { startKeptPostgres } from './kept-postgres.js';
 import { createServiceDatabases } from './service-databases.js';
 import { services } from '../../service/service-environment.js';
@@ -81,7 +83,10 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
       note: 'nats-server with JetStream, in a temporary folder',
     };
   }
+  // The dashboard warns of a STAN server that keeps its events in memory.
+  const directory = kind === 'stan' ? await mkdtemp(join(tmpdir(), 'shop-events-')) : undefined;
   const broker = await StanBroker.start({
+    ...(directory !== undefined && { store: new LmdbStore({ directory }) }),
     clusterId,
     jetstream: kind === 'jetstream',
     port: await usualPort(4222, port),
@@ -95,8 +100,11 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
     url: broker.url,
     clusterId,
     monitoringUrl: broker.monitoringUrl,
-    note: kind === 'jetstream' ? 'embedded JetStream, in memory' : 'embedded, in memory',
-    stop: () => broker.close(),
+    note: kind === 'jetstream' ? 'embedded JetStream, in memory' : 'embedded, in a temporary folder',
+    async stop() {
+      await broker.close();
+      if (directory !== undefined) await rm(directory, { recursive: true, force: true });
+    },
   };
 }
 

@@ -74,7 +74,7 @@ describe('npm start', () => {
     expect(lag).toEqual({ tickets: 0, orders: 0 });
   });
 
-  it('prints its addresses and next steps, and leaves no process behind on Ctrl-C', async () => {
+  it('prints its addresses and next steps, has a dashboard without findings, and leaves no process behind on Ctrl-C', async () => {
     const shop = await startShopProcess(['--instances', '2']);
     for (const { name, url, pid } of await instancesOf(shop)) {
       expect(shop.printed()).toMatch(new RegExp(`${name} +${url!} +pid ${pid!}`));
@@ -82,6 +82,13 @@ describe('npm start', () => {
     }
     expect(shop.printed()).toMatch(
       /event bus +nats:.*embedded[^]*streaming +its monitoring[^]*database +postgres:[^]*Try/,
+    );
+    await eventually(
+      async () => {
+        const overview = await (await fetch(`${shop.url}/stan/api/overview`)).json();
+        expect(overview).toMatchObject({ findings: [], unavailable: [] });
+      },
+      { timeoutMs: 30_000 },
     );
     const family = await familyOf(shop.pid);
     // Two times two instances, the keeper of Postgres, and Postgres with its own processes.
