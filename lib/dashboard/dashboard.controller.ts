@@ -9,7 +9,7 @@ import { routes } from './server/routes.js';
 import type { Route } from './server/routes.js';
 
 /** Express extends Node's request and response; Fastify wraps them. */
-type Native<Raw> = Raw & { readonly raw?: Raw; readonly body?: unknown };
+type Native<Raw> = Raw & { readonly raw?: Raw; readonly body?: unknown; readonly params?: Record<string, string> };
 
 /** Creates a controller with one method for each route, since no wildcard syntax suits both adapters. */
 export function createController(mount: StanDashboardMount, guards: readonly StanDashboardGuard[]): Type {
@@ -22,20 +22,17 @@ export function createController(mount: StanDashboardMount, guards: readonly Sta
       @Inject(DashboardHost) private readonly host: DashboardHost,
       @Inject(HttpAdapterHost) private readonly http: HttpAdapterHost,
     ) {
-      // Only Fastify tells "/stan/" from "/stan". A parameter that must be empty cannot clash with `ignoreTrailingSlash`.
+      // Fastify matches "/stan/" only with a wildcard. Express needs none, and would let it hide the app's routes.
       const isFastify = (http.httpAdapter as AbstractHttpAdapter | undefined)?.getType() === 'fastify';
-      const { prototype } = StanDashboardController;
-      Get(isFastify ? ['', ':slash(^$)'] : '')(
-        prototype,
-        'page',
-        Object.getOwnPropertyDescriptor(prototype, 'page') ?? {},
-      );
+      const paths = isFastify && /[^/]/.test(mount.path ?? 'stan') ? ['', '*'] : '';
+      Get(paths)(prototype, 'page', Object.getOwnPropertyDescriptor(prototype, 'page') ?? {});
     }
 
     async respond(route: Route, request: Native<IncomingMessage>, response: unknown): Promise<void> {
       admitted.add(request);
       const incoming = { raw: request.raw ?? request, native: request, body: request.body };
-      const { status, headers, body } = await this.host.server.respond(route, incoming);
+      const isBelowPage = Boolean(request.params?.['*']);
+      const { status, headers, body } = await this.host.server.respond(isBelowPage ? undefined : route, incoming);
       const { httpAdapter } = this.http;
       for (const [name, value] of Object.entries(headers)) httpAdapter.setHeader(response, name, value);
       httpAdapter.reply(response, body, status);

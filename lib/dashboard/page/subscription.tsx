@@ -50,7 +50,7 @@ function Subscription({
   const { info } = useSession();
   const { service, subject, instances = [] } = row;
   const [rateIn = '…', rateOut = '…'] =
-    getRates(row)?.map((rate) => formatNumber(Number(rate.toFixed(rate < 10 ? 1 : 0)))) ?? [];
+    getRates(row)?.map((rate) => formatNumber(Number(rate.toFixed(rate < 10 ? 2 : 0)))) ?? [];
   const figures = {
     'In per second': rateIn,
     'Out per second': rateOut,

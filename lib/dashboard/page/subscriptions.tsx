@@ -97,7 +97,7 @@ function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): V
           {subject}
         </a>
         {describeTiming(row).map((line) => (
-          <div class="dim small" key={line}>
+          <div class="dim small lines" key={line}>
             {line}
           </div>
         ))}

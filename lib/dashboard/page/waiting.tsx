@@ -106,7 +106,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
             <>
               <Unavailable sources={unavailable} />
               {items.length > 0 && (
-                <Table label={`Table: ${title}`} columns={columns}>
+                <Table label={`Table: ${title}`} columns={columns} isStacked>
                   {items.map((item) => (
                     <Row item={item} isRepeated={countEarlier(item) > 0} key={getRowKey(item)} />
                   ))}
@@ -145,7 +145,7 @@ function OutboxRow({ item, isRepeated }: { item: OutboxItem; isRepeated: boolean
       <td class="mono cut id" title={id}>
         {id}
       </td>
-      <td class="wrap">
+      <td class="wrap line">
         {state === 'refused' ? (
           <Tag tone="error">Refused {formatCount(item.refusals, 'time')}</Tag>
         ) : (
@@ -153,7 +153,9 @@ function OutboxRow({ item, isRepeated }: { item: OutboxItem; isRepeated: boolean
         )}
         {item.error !== undefined && <span class="clamp dim small">{item.error}</span>}
       </td>
-      <td class="num">{waitingSince === undefined ? '–' : formatDuration(getAgeMs(waitingSince))}</td>
+      <td class="num" data-label="Waiting">
+        {waitingSince === undefined ? '–' : formatDuration(getAgeMs(waitingSince))}
+      </td>
       <td class="num">{formatBytes(item.bytes)}</td>
       {!info.readOnly && (
         <td class="num">
@@ -205,7 +207,7 @@ function ParkedRow({ item }: { item: ParkedItem }): VNode {
         {stream} {key}
       </td>
       <td class="mono">{item.subject}</td>
-      <td class="wrap">
+      <td class="wrap line">
         {state === 'missing' && <Tag tone="warning">Missing {describeVersions(expected, version - 1)}</Tag>}
         {state === 'failing' && (
           <Tag tone="error">
@@ -215,8 +217,12 @@ function ParkedRow({ item }: { item: ParkedItem }): VNode {
         {state === 'due' && <Tag tone="waiting">Version {version} runs next</Tag>}
         {item.error !== undefined && <span class="clamp dim small">{item.error}</span>}
       </td>
-      <td class="num">{formatNumber(item.parked)}</td>
-      <td class="num">{formatDuration(getAgeMs(item.since))}</td>
+      <td class="num" data-label="Events">
+        {formatNumber(item.parked)}
+      </td>
+      <td class="num" data-label="Waiting">
+        {formatDuration(getAgeMs(item.since))}
+      </td>
       {!info.readOnly && (
         <td class="num">
           {state === 'failing' && (

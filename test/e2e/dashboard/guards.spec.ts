@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import type { CanActivate, DynamicModule, ExecutionContext, INestApplication } from '@nestjs/common';
 import { Inject, Module, SetMetadata, UseInterceptors, VersioningType } from '@nestjs/common';
 import { NestFactory, Reflector } from '@nestjs/core';
@@ -91,21 +92,22 @@ describe.each([
   it('serves the page and its files with the security headers', async () => {
     const dashboard = await start();
     const page = await call(dashboard, '');
-    const links = [...page.text.matchAll(/"(\.\/.*?)"/g)].map(([, link]) => new URL(link!, dashboard.url).href);
     const responses = [
       page,
-      ...(await Promise.all(links.map((url) => call({ url }, '')))),
+      ...(await Promise.all(['app.css', 'app.js'].map((file) => call(dashboard, file)))),
       await call(dashboard, 'api/info'),
     ];
     expect(responses.map(({ status, headers }) => `${status} ${headers['content-type']}`)).toEqual(
       ['text/html', 'text/css', 'text/javascript', 'application/json'].map((type) => `200 ${type}; charset=utf-8`),
     );
+    const hash = createHash('sha256')
+      .update(/<script.*?>(.*)<\/script>/.exec(page.text)![1]!)
+      .digest('base64');
     for (const { headers } of responses)
       expect(headers).toMatchObject({
         'cache-control': 'no-store',
         'x-content-type-options': 'nosniff',
-        'content-security-policy':
-          "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+        'content-security-policy': `default-src 'none'; script-src 'self' 'sha256-${hash}'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'`,
       });
   });
 
@@ -242,7 +244,7 @@ describe.each(['Express', 'Fastify'] as const)('StanDashboardModule on %s', (ada
         route,
         403,
       ]);
-    await eventually(() => expect(dashboard.audit()).toHaveLength(9));
+    await eventually(() => expect(dashboard.audit()).toHaveLength(10));
     expect(dashboard.audit()[0]).toMatchObject({
       action: 'dead-letters/replay',
       user: null,
