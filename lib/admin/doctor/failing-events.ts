@@ -80,7 +80,7 @@ export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): 
   );
   const named = reported.find(({ sequence }) => sequence === stall?.sequence);
   if (stall !== undefined)
-    return { ...splitProblem(stall.text, 'read its log'), weight: total, ...(named && toEvent(named)) };
+    return { ...splitProblem(stall.text, 'read its log'), weight: total, ...(named !== undefined && toEvent(named)) };
   if (snapshot.stuck?.has(subscription) !== true) return undefined;
   return {
     finding: `it gets nothing new: ${plural(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,

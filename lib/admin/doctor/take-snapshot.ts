@@ -109,12 +109,15 @@ export async function readSchedulesOfOffline(
     const [list, last] = await Promise.all(
       [getSchedulesSubject(getServiceName(subscription)), subscription.subject].map(readLast),
     );
-    const stored = list && parseSchedules(list.data).find(({ subject }) => subject === subscription.subject);
+    const stored = (list === undefined ? [] : parseSchedules(list.data)).find(
+      (one) => one.subject === subscription.subject,
+    );
     // Earlier releases store no list, but name the schedule in each event.
-    const declared = stored ?? (last && getPublishingSchedule(last));
+    const declared = stored ?? (last === undefined ? undefined : getPublishingSchedule(last));
     if (declared === undefined || stored?.isOff === true) return;
     const schedule = await CronSchedule.parse(declared, 'StanAdmin');
-    const afterMs = Math.max(stored ? Date.parse(stored.since) : 0, last ? parseCronEvent(last, schedule).timeMs : 0);
+    const lastMs = last === undefined ? 0 : parseCronEvent(last, schedule).timeMs;
+    const afterMs = Math.max(lastMs, stored === undefined ? 0 : Date.parse(stored.since));
     const { expression, timeZone } = declared;
     found.set(toKey(subscription), { expression, timeZone, nextDueAt: toIsoTime(schedule.next(afterMs)) });
   };

@@ -141,10 +141,12 @@ async function waitForOutcome(
   { service, queue }: DeadLetterActionRequest,
   last: number,
 ): Promise<string> {
-  for (const endMs = performance.now() + outcomeWaitMs; ; await sleep(outcomeWaitMs / 10)) {
+  const endMs = performance.now() + outcomeWaitMs;
+  for (;;) {
     const outcome = await deadLetters.outcome({ service, queue, last }).catch(() => undefined);
     if (outcome === undefined) return '';
     if (outcome.pending === 0 || performance.now() >= endMs) return formatOutcome(outcome);
+    await sleep(outcomeWaitMs / 10);
   }
 }
 

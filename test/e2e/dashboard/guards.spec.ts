@@ -273,7 +273,9 @@ describe.each(['Express', 'Fastify'] as const)('StanDashboardModule on %s', (ada
     const Roles = Reflector.createDecorator<string[]>();
     const guard = {
       canActivate: (context: ExecutionContext) =>
-        new Reflector().get(Roles, context.getHandler())?.includes(context.getArgByIndex(0).headers['x-role']) ?? true,
+        (new Reflector().get(Roles, context.getHandler()) as string[] | undefined)?.includes(
+          context.getArgByIndex(0).headers['x-role'],
+        ) ?? true,
     };
     let intercepted = 0;
     const counting = UseInterceptors({ intercept: (_context, next) => ((intercepted += 1), next.handle()) });

@@ -17,7 +17,7 @@ import { startDashboardCommand } from '../../support/dashboard.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
-import { eventually } from '../../support/wait.js';
+import { eventually, quietFor } from '../../support/wait.js';
 
 const patient = { timeoutMs: 30_000 };
 const html = '<img src=x onerror="document.title=1"><b>bold</b>';
@@ -144,7 +144,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
               runs += 1;
             }
           }
-          const slowly = () => new Promise((resolve) => setTimeout(resolve, 500));
+          const slowly = () => quietFor(500);
           const { client } = await start(
             'search',
             listenerFor('product.updated', { concurrency: 1, maxInFlight: 2, ackWaitMs: 5_000 }, slowly),
