@@ -145,7 +145,7 @@ for (const source of sources) {
     it('is kept if the service stops before running it', async () => {
       const fixture = createFixture();
       const { started, handle, endAll } = heldHandler();
-      const options = { concurrency: 1, maxDeliveries: 1, ackWaitMs: 2_000 };
+      const options = { concurrency: 1, maxInFlight: 64, maxDeliveries: 1, ackWaitMs: 2_000 };
       const first = await fixture.start(options, handle);
       await fixture.send('a', 'b');
       await t.eventually(() => started.length === 1 && fixture.waiting(first.server) === 1);
