@@ -41,7 +41,7 @@ export class AckWaits {
 
   /** Whether a queued event may start now. */
   leavesTimeToStart(event: TrackedEvent, nowMs: number): boolean {
-    return event.ackWaitLeftMs(nowMs) > this.getReserveMs(event);
+    return event.ackWaitLeftMs(nowMs) > this.getReserveMs(event, nowMs);
   }
 
   /** Call it when a queued event starts. */
@@ -49,7 +49,7 @@ export class AckWaits {
     const { options } = this.setup;
     const { pending } = event;
     const hasWaited = event.ackWaitLeftMs(nowMs) < options.ackWaitMs * (1 - margin / 2);
-    if (hasWaited && this.isAtRisk(event) && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
+    if (hasWaited && this.isAtRisk(event, nowMs) && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
   }
 
   /** Call it after a successful asynchronous run. One that exceeds the ack wait does so whenever it starts. */
@@ -92,16 +92,18 @@ export class AckWaits {
     this.warn(message, tookMs);
   }
 
-  /** The failure policy decides when a retry fits, and an ack wait that is being extended does not run out. */
-  private isAtRisk({ tries, pending }: TrackedEvent): boolean {
-    return tries === 0 && pending?.message.extend === undefined && isSharedGroup(this.setup.options);
+  /** The failure policy has found that a retry fits if it starts on time. An extended ack wait does not run out. */
+  private isAtRisk({ tries, dueAtMs, pending }: TrackedEvent, nowMs: number): boolean {
+    const { options } = this.setup;
+    const isTimelyRetry = tries > 0 && nowMs - dueAtMs < (options.ackWaitMs * margin) / 2;
+    return !isTimelyRetry && pending?.message.extend === undefined && isSharedGroup(options);
   }
 
-  private getReserveMs(event: TrackedEvent): number {
+  private getReserveMs(event: TrackedEvent, nowMs: number): number {
     const { ackWaitMs } = this.setup.options;
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
     if (event.message.release !== undefined) return ackWaitMs / extensionsPerAckWait;
-    if (!this.isAtRisk(event)) return 0;
+    if (!this.isAtRisk(event, nowMs)) return 0;
     const runMs = event.pending?.message.restartAckWait === undefined ? this.slowestRunMs : 0;
     return Math.min(runMs + ackWaitMs * margin, ackWaitMs * (1 - margin));
   }

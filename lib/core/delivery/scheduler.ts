@@ -201,14 +201,14 @@ export class Scheduler implements LimitUser {
   private enqueue(event: TrackedEvent, afterMs: number): void {
     if (afterMs > 0) this.hold(event, afterMs);
     else {
-      event.wait('queued');
+      event.queue();
       this.ready.push(event);
       this.startReady();
     }
   }
 
   private hold(event: TrackedEvent, forMs: number): void {
-    event.wait('held');
+    event.hold(this.setup.clock.nowMs() + forMs);
     this.startTimer(event, forMs, () => this.enqueue(event, 0));
   }
 

@@ -10,6 +10,7 @@ export class TrackedEvent implements PendingMessage {
   private current: EventState = 'queued';
   private settled: boolean;
   private ackWaitFromMs: number;
+  private heldUntilMs = -Infinity;
   private runCount = 0;
   private renewalCount = 0;
   private runsBefore = Infinity;
@@ -52,6 +53,11 @@ export class TrackedEvent implements PendingMessage {
 
   get ackDeadlineMs(): number {
     return this.ackWaitFromMs + this.owner.ackWaitMs;
+  }
+
+  /** When its last hold ended, or will end. */
+  get dueAtMs(): number {
+    return this.heldUntilMs;
   }
 
   /** The message that the server would redeliver. A parked event has none. */
@@ -149,8 +155,13 @@ export class TrackedEvent implements PendingMessage {
     this.runCount += 1;
   }
 
-  wait(state: 'queued' | 'held'): void {
-    this.current = state;
+  queue(): void {
+    this.current = 'queued';
+  }
+
+  hold(untilMs: number): void {
+    this.current = 'held';
+    this.heldUntilMs = untilMs;
   }
 
   /** @param isExpected - false if the failure takes no slot of `maxInFlight`, or is reported elsewhere */

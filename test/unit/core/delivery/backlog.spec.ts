@@ -98,6 +98,25 @@ describe('on a broker that can restart an ack wait, a queued event', () => {
   });
 });
 
+describe('a retry that has queued behind other events', () => {
+  async function queueRetry(features: () => object) {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 });
+    await arriveAll(harness, 2, features);
+    await harness.lastRun().fail(new LaterFailure(1_000));
+    await finishAfter(harness, 6_000);
+    return started(harness);
+  }
+
+  it('gets a new ack wait when it starts', async () => {
+    let restarts = 0;
+    expect([await queueRetry(() => ({ restartAckWait: () => (restarts += 1) > 0 })), restarts]).toEqual([[1, 2, 1], 1]);
+  });
+
+  it('does not start with too little of an ack wait that cannot be restarted', async () => {
+    expect(await queueRetry(() => ({}))).toEqual([1, 2]);
+  });
+});
+
 it('a handler asks for an event per free slot, and for as many as it has finished in the last second', async () => {
   const harness = new PipelineHarness({ ...group, concurrency: 2 });
   const demands = [harness.pipeline.demand()];
