@@ -101,6 +101,7 @@ export {
   type StartAt,
   type UndecodablePolicy,
 } from './core/options/subscription.js';
+export type { PerKeyOptions, RateLimitOptions } from './core/options/limits.js';
 export { versionModes, type InboxOptions, type VersionMode, type VersionOptions } from './core/options/exactly-once.js';
 export type {
   StanClientOptions,

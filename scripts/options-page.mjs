@@ -19,6 +19,7 @@ const serviceSections = {
   'Service options': { StanClientOptions: '', StanServerOptions: '', StanServiceOptions: '', StanDrainOptions: '' },
   'Handler options': { StanSubscriptionOptions: '' },
   Retries: { RetryOptions: 'retry.', DeadLetterOptions: 'deadLetter.' },
+  Limits: { RateLimitOptions: 'rateLimit.', PerKeyOptions: 'perKey.' },
   'Inbox and version': { InboxOptions: 'inbox.', VersionOptions: 'version.' },
   Connecting: { StanConnectionOptions: '', ReconnectOptions: 'reconnect.' },
   Publishing: { StanPublishOptions: '' },

@@ -217,6 +217,8 @@ export interface ParkedEvent extends EntityVersion {
 export interface ParkedFailure {
   readonly notBeforeMs: number;
   readonly lastError: string;
+  /** True if `attempts` must not grow. */
+  readonly isUncounted?: boolean;
 }
 
 /**

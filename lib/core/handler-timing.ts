@@ -8,6 +8,8 @@ export interface HandlerTiming {
   readonly backoffMs?: readonly number[];
   /** The name of its limiter. */
   readonly rateLimit?: string;
+  /** The rate of `rateLimit: { perSecond }`. */
+  readonly perSecond?: number;
 }
 
 /**
@@ -23,13 +25,14 @@ export interface CronInfo {
 
 /** Copies the valid fields of what an instance has reported. Any client can send such a reply. */
 export function parseHandlerTiming(value: unknown): HandlerTiming {
-  const { cron, backoffMs, rateLimit } = (value ?? {}) as Record<string, unknown>;
+  const { cron, backoffMs, rateLimit, perSecond } = (value ?? {}) as Record<string, unknown>;
   const { expression, timeZone, nextDueAt } = (cron ?? {}) as Record<string, unknown>;
   const isDelays = Array.isArray(backoffMs) && backoffMs.length <= 100 && backoffMs.every(Number.isSafeInteger);
   return {
     ...(isText(expression) && isText(timeZone) && isText(nextDueAt) && { cron: { expression, timeZone, nextDueAt } }),
     ...(isDelays && { backoffMs: backoffMs as number[] }),
     ...(isText(rateLimit) && { rateLimit }),
+    ...(typeof perSecond === 'number' && { perSecond }),
   };
 }
 

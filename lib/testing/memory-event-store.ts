@@ -125,7 +125,9 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     const all = this.getParked(entity);
     const failed = all.find(({ version }) => version === entity.version);
     if (failed === undefined) return;
-    this.setParked(entity, [...without(all, failed), { ...failed, ...failure, attempts: failed.attempts + 1 }]);
+    const { isUncounted = false, ...change } = failure;
+    const attempts = failed.attempts + (isUncounted ? 0 : 1);
+    this.setParked(entity, [...without(all, failed), { ...failed, ...change, attempts }]);
   }
 
   override async listParked(consumer: string, { stream, key, limit }: ParkedQuery): Promise<ParkedEvent[]> {

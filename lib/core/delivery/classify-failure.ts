@@ -13,7 +13,7 @@ import { isValidatorError } from '../errors/validator-errors.js';
  */
 export type ClassifiedFailure =
   | { readonly kind: 'undecodable' | 'storeUnavailable' | 'final' | 'retriable' }
-  | { readonly kind: 'deferred'; readonly afterMs: number };
+  | { readonly kind: 'deferred'; readonly afterMs: number; readonly isUncounted?: true };
 
 /**
  * Classifies a failure. The result of an exception filter or interceptor takes precedence. If it implies nothing about
@@ -48,6 +48,8 @@ export interface FailureClassifier {
   isFinal(error: unknown): boolean;
   /** How long the handler wants to wait before its next run, if it says so. */
   retryLaterMs(error: unknown): number | undefined;
+  /** Whether the handler says that this wait is no attempt. */
+  isUncounted?(error: unknown): boolean;
 }
 
 /**
@@ -62,7 +64,8 @@ function isUndecodable(error: unknown, classifier: FailureClassifier): boolean {
 function classifyError(error: unknown, classifier: FailureClassifier): ClassifiedFailure | undefined {
   if (tryInspect(() => classifier.isFinal(error)) === true) return { kind: 'final' };
   const afterMs = tryInspect(() => classifier.retryLaterMs(error));
-  if (afterMs !== undefined) return { kind: 'deferred', afterMs };
+  const isUncounted = tryInspect(() => classifier.isUncounted?.(error)) === true;
+  if (afterMs !== undefined) return { kind: 'deferred', afterMs, ...(isUncounted && { isUncounted }) };
   return isStoreUnavailable(error) ? { kind: 'storeUnavailable' } : undefined;
 }
 

@@ -7,6 +7,7 @@ import type { DeadLetterRequests } from '../dead-letters/dead-letter-requests.js
 import type { Run } from './run.js';
 import type { FailureClassifier } from './classify-failure.js';
 import type { Limit } from './limit.js';
+import type { RetryRecords } from './retry-records.js';
 
 /**
  * What follows a failure: another run in this process (`retry`), another delivery by the server, the dead-letter
@@ -200,6 +201,10 @@ export interface DeliveryPipelineSetup {
   readonly deadLetterRequests?: DeadLetterRequests | undefined;
   /** What each run needs, in the order in which it is taken. Only the last limit may have `release()`. */
   readonly limits?: readonly Limit[] | undefined;
+  /** With `backoffMs` or `perKey`, if the service's waiting stream is usable. */
+  readonly retryRecords?: RetryRecords;
+  /** Creates the limit of `perKey.perSecond` for one key, if there is one. */
+  readonly createKeyRate?: (key: string) => Limit | undefined;
   /** True if the app has declared that its handlers may run for any length of time. */
   readonly allowsLongRuns?: boolean | undefined;
   /** Called when `DeliveryPipeline.demand()` may have grown. */

@@ -190,7 +190,8 @@ export class DeliveryPipeline {
     this.table.update(event);
     this.stalls.recordProgress();
     this.scheduler.settled(event);
-    if (!isSent) this.setup.onAckDropped?.(event.message);
+    if (isSent) this.setup.retryRecords?.remove(event);
+    else this.setup.onAckDropped?.(event.message);
   }
 
   private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], more?: { error: unknown }): void {

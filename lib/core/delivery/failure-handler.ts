@@ -13,7 +13,6 @@ import { FailurePolicy } from './failure-policy.js';
 import type { FailureDecision } from './failure-policy.js';
 import { classifyFailure } from './classify-failure.js';
 import type { Thrown } from './classify-failure.js';
-import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
 import { OutageDetector } from './outage-detector.js';
 import type { FailureTally } from './outage-detector.js';
@@ -65,7 +64,9 @@ export class FailureHandler {
       return undefined;
     }
     const deliveries = this.countDeliveries(event);
-    const { kind } = classifyFailure({ error, replaced }, classifier);
+    const classified = classifyFailure({ error, replaced }, classifier);
+    const { kind } = classified;
+    const isUncounted = classified.kind === 'deferred' && classified.isUncounted === true;
     const failed = {
       sequence: message.sequence,
       errors: [error, ...replaced],
@@ -93,22 +94,31 @@ export class FailureHandler {
       if (isCounted) message.freeSlot?.();
       else decision = { action: 'leave', notBeforeMs: decision.afterMs };
     }
+    isCounted &&= !isUncounted;
+    const isLeft = decision.action === 'leave' || decision.action === 'giveUp';
+    const { retryRecords } = this.setup;
+    if (retryRecords !== undefined && isLeft && kind !== 'storeUnavailable' && event.source.kind === 'delivered') {
+      const retryInMs = this.notBeforeMs(decision) ?? options.ackWaitMs;
+      const failures = isCounted ? deliveries : deliveries - 1;
+      await retryRecords.save(event, { failures, error: summarize(error), retryInMs });
+    }
     if (decision.action !== 'retry') {
-      if (!isCounted) event.discount();
+      // The event store keeps the count of a parked event.
+      if (!isCounted && event.source.kind !== 'parked') event.discount();
       this.remember(event, isCounted ? deliveries : (event.failure?.deliveries ?? 0), error, decision, tally);
     }
     const step = { ...(isCounted && this.describeLimit(event)), ...this.describeDelay(decision) };
     this.report(
       run,
       error,
-      isCounted ? deliveries : message.redeliveryCount + 1,
+      isCounted || isUncounted ? deliveries : message.redeliveryCount + 1,
       toAfterFailure(decision, event),
       step,
     );
     if (decision.action === 'retry') return decision.afterMs;
     if (decision.action === 'leave') this.outages?.failed();
     if (decision.action === 'deadLetter') await this.deadLetter(event, error, deliveries);
-    else await event.source.postpone?.(error, deliveries, this.notBeforeMs(decision));
+    else await event.source.postpone?.(error, deliveries, this.notBeforeMs(decision), isUncounted);
     return undefined;
   }
 
@@ -142,8 +152,8 @@ export class FailureHandler {
   }
 
   /** Dead-letters an event at an operator's request, without running its handler. */
-  async deadLetterOnRequest(event: TrackedEvent, { by }: DeadLetterRequest): Promise<void> {
-    const lastError = event.failure?.lastError;
+  async deadLetterOnRequest(event: TrackedEvent, by: string): Promise<void> {
+    const lastError = event.stored?.record.error ?? event.failure?.lastError;
     const error = new Error(`requested by ${by}${lastError === undefined ? '' : `; last failure: ${lastError}`}`);
     // The stack would point here, not to the handler.
     Object.assign(error, { name: 'DeadLetterRequest', stack: undefined });
@@ -163,6 +173,12 @@ export class FailureHandler {
     const deferMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
     // If the server applies the delay, any redelivery is already due. But a nak frees the slot for the next event.
     const isKeptHere = deferMs !== undefined && (isSingleSlotMember(options) || message.retryAfter?.(deferMs) !== true);
+    // The failed events of one key must not fill the window while their ack wait runs.
+    const isSentBack =
+      options.perKey !== undefined &&
+      deferMs === undefined &&
+      decision.action !== 'deadLetter' &&
+      message.retryAfter?.(options.ackWaitMs) === true;
     const isContinued = previous !== undefined && (previous.deferMs === undefined) === (deferMs === undefined);
     const failure: Failure = {
       sinceMs: isContinued ? previous.sinceMs : nowMs,
@@ -171,7 +187,7 @@ export class FailureHandler {
       deferMs,
       notBeforeMs: isKeptHere ? nowMs + deferMs : undefined,
       // Outside of a queue group, and with `singleActive`, the server's own limit counts deferred events too.
-      holdsSlot: deferMs === undefined || isKeptHere || !isSharedGroup(options),
+      holdsSlot: (deferMs === undefined && !isSentBack) || isKeptHere || !isSharedGroup(options),
       givenUp: decision.action === 'giveUp' ? { error } : undefined,
       lastError: summarize(error),
       tally,
@@ -210,8 +226,11 @@ export class FailureHandler {
    * A server restart resets the server's count and a process restart resets ours, so use the larger one. "Failure counts"
    * in CONTRIBUTING.md explains the terms.
    */
-  private countDeliveries({ message, renewals, maxRunsBefore, failure }: TrackedEvent): number {
-    return 1 + Math.max(failure?.deliveries ?? 0, Math.min(maxRunsBefore, message.redeliveryCount - renewals));
+  private countDeliveries(event: TrackedEvent): number {
+    const { message, renewals, maxRunsBefore, failure } = event;
+    const recorded = this.setup.retryRecords?.countFailures(event);
+    const before = recorded ?? Math.min(maxRunsBefore, message.redeliveryCount - renewals);
+    return 1 + Math.max(failure?.deliveries ?? 0, before);
   }
 
   /** Under the outage rule, and for a replay, `maxDeliveries` does not say when the deliveries end. */

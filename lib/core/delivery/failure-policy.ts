@@ -29,9 +29,11 @@ export class FailurePolicy {
     const deliveries = failed.isReplayed === true ? failed.tries : failed.deliveries;
     const isUsedUp = maxDeliveries !== undefined && deliveries >= maxDeliveries && failed.isAtFault !== false;
     const endsReplay = failed.isReplayed === true && (backoffMs !== undefined || deferMs === undefined);
+    const isCounted = failure.kind !== 'deferred' || failure.isUncounted !== true;
     // A handler that was promised another run has not compensated, so it gets one more delivery.
-    if (isUsedUp || endsReplay) return failed.announcedAsLast === false ? leave(deferMs) : this.stopTrying();
-    if (backoffMs !== undefined) return leave(deferMs ?? backoffMs[deliveries - 1] ?? 0);
+    if (isCounted && (isUsedUp || endsReplay))
+      return failed.announcedAsLast === false ? leave(deferMs) : this.stopTrying();
+    if (backoffMs !== undefined && !endsReplay) return leave(deferMs ?? backoffMs[deliveries - 1] ?? 0);
     if (deferMs === undefined) return { action: 'leave' };
     if (failed.mayRetryHere && (failed.isReplayed === true || leavesTimeToRun(deferMs, failed.ackWaitLeftMs)))
       return { action: 'retry', afterMs: deferMs };

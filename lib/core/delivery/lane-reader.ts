@@ -95,7 +95,7 @@ export class LaneReader {
   private toRead(message: DriverMessage, decoded: unknown): ReadDelivery {
     try {
       const data: unknown = decoded instanceof DecodedEvent ? decoded.data : decoded;
-      return { lane: getLaneKey(this.setup.lane, data, message), isRead: true, decoded };
+      return { lane: getLaneKey(this.setup, data, message), isRead: true, decoded };
     } catch (error) {
       return toUnread(error);
     }
@@ -116,6 +116,8 @@ export type ReadDelivery =
 
 export interface LaneReaderSetup {
   readonly lane: (data: never) => string | undefined;
+  /** The name of `lane` in errors, if it comes from another option. */
+  readonly option?: string;
   readonly decode: (message: DriverMessage) => unknown;
   readonly clock: Clock;
   readonly ackWaitMs: number;
@@ -134,8 +136,9 @@ function toUnread(error: unknown): ReadDelivery {
   return { lane: undefined, isRead: false, error };
 }
 
-function getLaneKey(lane: LaneReaderSetup['lane'], data: unknown, message: DriverMessage): string | undefined {
-  const rule = { option: 'lane', expected: `${keyExpected}, or undefined for no lane` };
+function getLaneKey({ lane, option }: LaneReaderSetup, data: unknown, message: DriverMessage): string | undefined {
+  const expected = `${keyExpected}, or undefined for no ${option === undefined ? 'lane' : 'key'}`;
+  const rule = { option: option ?? 'lane', expected };
   const key = callWithPayload(lane, data, message, rule);
   if (key === undefined || isKey(key)) return key;
   throw unusableKey(message, rule, key);

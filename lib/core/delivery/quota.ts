@@ -1,6 +1,7 @@
 import { isDoneWithin } from '../clock.js';
 import type { Clock, ClockTimer } from '../clock.js';
-import { errorText } from '../errors/describe.js';
+import { errorText, isError } from '../errors/describe.js';
+import { isObject } from '../options/rules.js';
 import type { StanRateLimiter } from '../options/server-and-client.js';
 import type { ProblemRegistry } from '../problems.js';
 import type { Limit, LimitUser } from './limit.js';
@@ -17,8 +18,11 @@ export class Quota implements Limit {
   private holder: LimitUser | undefined;
   private isBusy = false;
   private timer: ClockTimer | undefined;
+  private readonly problemKey: object;
 
-  constructor(private readonly setup: QuotaSetup) {}
+  constructor(private readonly setup: QuotaSetup) {
+    this.problemKey = setup.problemKey ?? this;
+  }
 
   /** Takes a point if one was just granted to the user. Otherwise requests one, and calls `onAvailable()` later. */
   tryTake(user: LimitUser): boolean {
@@ -37,7 +41,7 @@ export class Quota implements Limit {
     if (this.waiting.size > 0) return;
     this.timer?.cancel();
     this.timer = undefined;
-    this.setup.problems.clear(this);
+    this.setup.problems.clear(this.problemKey);
   }
 
   private requestNext(): void {
@@ -77,13 +81,13 @@ export class Quota implements Limit {
       if (!(await isDoneWithin(responseTimeoutMs, request, clock)))
         throw new Error(`no response within ${responseTimeoutMs} ms`);
       const waitMs = await request;
-      if (problems.clear(this)) log.log(`the rate limiter "${name}" works again`);
+      if (problems.clear(this.problemKey)) log.log(`the rate limiter "${name}" works again`);
       return waitMs;
     } catch (error) {
       if (this.waiting.size === 0) return retryMs;
-      const isKnown = problems.get(this) !== undefined;
+      const isKnown = problems.get(this.problemKey) !== undefined;
       const text = `events wait because the rate limiter "${name}" fails: ${errorText(error, 300)}; check its store`;
-      problems.report(this, text);
+      problems.report(this.problemKey, text);
       if (!isKnown) log.warn(text);
       return retryMs;
     }
@@ -96,6 +100,8 @@ interface QuotaSetup {
   readonly limiter: StanRateLimiter;
   readonly clock: Clock;
   readonly problems: ProblemRegistry;
+  /** Quotas with the same key report one problem between them. */
+  readonly problemKey?: object;
   readonly log: { log(text: string): void; warn(text: string): void };
 }
 
@@ -115,14 +121,24 @@ async function requestPoint(limiter: StanRateLimiter, name: string): Promise<num
     await limiter.consume(name);
     return undefined;
   } catch (rejection) {
-    const { msBeforeNext } = (rejection ?? {}) as { readonly msBeforeNext?: unknown };
-    if (typeof msBeforeNext !== 'number' || Number.isNaN(msBeforeNext)) throw rejection;
+    const waits = listRefusals(rejection).map((refusal) => {
+      const { msBeforeNext } = (refusal ?? {}) as { readonly msBeforeNext?: unknown };
+      if (typeof msBeforeNext !== 'number' || Number.isNaN(msBeforeNext)) throw refusal;
+      return msBeforeNext;
+    });
     // rate-limiter-flexible reports -1 for a window that never ends.
-    if (msBeforeNext === -1)
+    if (waits.includes(-1))
       throw new Error('its used-up quota never expires, so set its duration, on Redis to at least 1 second', {
         cause: rejection,
       });
-    const ms = Math.min(Math.max(msBeforeNext, minWaitMs), maxWaitMs);
+    const ms = Math.min(Math.max(...waits, minWaitMs), maxWaitMs);
     return Math.ceil(ms * (1 + jitter * Math.random()));
   }
+}
+
+/** `RateLimiterUnion` rejects with the rejection of each limiter that has refused or failed, by key prefix. */
+function listRefusals(rejection: unknown): unknown[] {
+  if (!isObject(rejection) || isError(rejection) || 'msBeforeNext' in rejection) return [rejection];
+  const parts = Object.values(rejection);
+  return parts.length > 0 && parts.every(isObject) ? parts.flatMap(listRefusals) : [rejection];
 }

@@ -38,8 +38,11 @@ export class Runner implements RunHost {
 
   /** Never throws. */
   start(event: TrackedEvent): void {
-    const { clock, hasListeners } = this.setup;
-    this.inOwnContext(this.decode, new Run(event, hasListeners() ? clock.nowMs() : undefined, this));
+    const { clock, hasListeners, retryRecords } = this.setup;
+    const run = new Run(event, hasListeners() ? clock.nowMs() : undefined, this);
+    const loading = retryRecords?.load(event);
+    if (loading === undefined) this.inOwnContext(this.decode, run);
+    else this.watch(run, loading, () => this.inOwnContext(this.decode, run), false);
   }
 
   inOwnContext<Argument, Result>(work: (argument: Argument) => Result, argument: Argument): Result {
@@ -151,10 +154,10 @@ export class Runner implements RunHost {
   }
 
   private deadLetterIfRequested(run: Run): boolean {
-    const request = this.findRequest(run.message);
-    if (request !== undefined)
-      void this.failureHandler.deadLetterOnRequest(run.event, request).then(() => this.end(run));
-    return request !== undefined;
+    const recorded = this.setup.options.deadLetter && run.event.stored?.record.deadLetterBy;
+    const by = this.findRequest(run.message)?.by ?? recorded;
+    if (by !== undefined) void this.failureHandler.deadLetterOnRequest(run.event, by).then(() => this.end(run));
+    return by !== undefined;
   }
 
   private end(run: Run, retryInMs?: number): void {
@@ -164,8 +167,11 @@ export class Runner implements RunHost {
   }
 
   /** A crash leaves no failure behind. Limited to one window of events, as each restart begins the count anew. */
-  private reportCrashSuspect({ message, tries, renewals, failure, unackedSinceMs }: TrackedEvent): void {
-    if (tries > 1 || message.redeliveryCount - renewals < crashSuspectDeliveries) return;
+  private reportCrashSuspect({ message, tries, renewals, failure, unackedSinceMs, stored }: TrackedEvent): void {
+    const explained = Math.max(renewals, stored?.deliveries ?? 0);
+    if (tries > 1 || message.redeliveryCount - explained < crashSuspectDeliveries) return;
+    // Any instance may have sent the event back to the server.
+    if (this.setup.options.perKey !== undefined) return;
     // With `backoffMs`, the earlier deliveries have usually failed in another instance or before a deploy.
     if (message.redeliveryCount <= (this.setup.options.backoffMs?.length ?? 0)) return;
     const hasRunHere = failure !== undefined || unackedSinceMs !== undefined;

@@ -6,6 +6,7 @@ import { IdleSignal } from '../synchronization.js';
 import type { AckWaits } from './ack-waits.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable } from './event-table.js';
+import { KeyQueues } from './key-queues.js';
 import { byTime, Lanes } from './lanes.js';
 import type { LimitUser } from './limit.js';
 import type { TrackedEvent } from './tracked-event.js';
@@ -17,7 +18,9 @@ import type { TrackedEvent } from './tracked-event.js';
 export class Scheduler implements LimitUser {
   /** Undefined without the option `lane`. */
   readonly lanes: Lanes | undefined;
-  /** The events whose lane is free, in order. */
+  /** Undefined without the option `perKey`. */
+  readonly keys: KeyQueues | undefined;
+  /** The events whose lane or key allows them to start, in order. */
   private ready = new Fifo<TrackedEvent>();
   /** The cancel function of each timer: of a held event, or of the first ready one while it waits for its redelivery. */
   private readonly timers = new Map<TrackedEvent, () => void>();
@@ -41,7 +44,15 @@ export class Scheduler implements LimitUser {
     private readonly ackWaits: AckWaits,
     private readonly host: SchedulerHost,
   ) {
-    const { lane, ackWaitMs } = setup.options;
+    const { lane, perKey, maxInFlight, ackWaitMs } = setup.options;
+    this.keys =
+      perKey &&
+      new KeyQueues({
+        ...{ perKey, maxInFlight, ackWaitMs, clock: setup.clock, decode: host.decode },
+        createRate: setup.createKeyRate,
+        offer: (event) => this.makeReady(event),
+        leave: (event) => this.leave(event),
+      });
     if (lane === undefined) return;
     this.lanes = new Lanes({
       lane,
@@ -85,14 +96,16 @@ export class Scheduler implements LimitUser {
   enter(event: TrackedEvent, afterMs: number): void {
     if (!this.mayStart()) this.enterClosed(event);
     else if (this.lanes !== undefined) this.lanes.arrive(event, afterMs);
+    else if (this.keys !== undefined) this.enqueue(event, afterMs);
     // Hot path: an event that has just arrived has its whole ack wait, so the clock is not read.
     else if (afterMs === 0 && this.ready.size === 0 && this.hasFreeSlot() && this.takeLimits(event)) this.start(event);
     else this.enqueue(event, afterMs);
   }
 
-  /** The decoded payload. With lanes it was already decoded on arrival. */
+  /** The decoded payload. With lanes or keys it was already decoded on arrival. */
   getData(event: TrackedEvent): unknown {
-    return this.lanes === undefined ? this.setup.decode(event.message) : this.lanes.getData(event);
+    const reader = this.lanes ?? this.keys;
+    return reader === undefined ? this.setup.decode(event.message) : reader.getData(event);
   }
 
   /** Frees the slot of a finished run, and its lane unless the event is held for a retry. */
@@ -188,6 +201,7 @@ export class Scheduler implements LimitUser {
     this.takenCount = 0;
     for (const limit of this.setup.limits ?? []) limit.cancel(this);
     this.lanes?.clear();
+    this.keys?.clear();
     for (const event of this.table.listHere()) if (event.state !== 'running') this.enterClosed(event);
   }
 
@@ -202,14 +216,20 @@ export class Scheduler implements LimitUser {
     if (afterMs > 0) this.hold(event, afterMs);
     else {
       event.queue();
-      this.ready.push(event);
-      this.startReady();
+      if (this.keys === undefined) this.makeReady(event);
+      else this.keys.add(event);
     }
+  }
+
+  private makeReady(event: TrackedEvent): void {
+    this.ready.push(event);
+    this.startReady();
   }
 
   private hold(event: TrackedEvent, forMs: number): void {
     event.hold(this.setup.clock.nowMs() + forMs);
     this.startTimer(event, forMs, () => this.enqueue(event, 0));
+    this.keys?.remove(event);
   }
 
   /** The only place where waiting events start. It calls handlers and listeners, so it comes last in each change. */
@@ -279,6 +299,7 @@ export class Scheduler implements LimitUser {
   private start(event: TrackedEvent): void {
     event.start();
     this.running += 1;
+    this.keys?.started(event);
     this.host.run(event);
   }
 
@@ -298,6 +319,7 @@ export class Scheduler implements LimitUser {
     event.source.left?.(event.isSettled());
     if (lanes?.has(event) !== true) event.dropPayload();
     lanes?.left(event);
+    this.keys?.remove(event);
   }
 
   private startTimer(event: TrackedEvent, ms: number, callback: () => void): void {

@@ -14,8 +14,9 @@ export interface Source {
   /**
    * Keeps a parked event for another run after a failure. Never rejects.
    * @param deferMs - the minimum delay, if the handler asked for one
+   * @param isUncounted - true if the run was no attempt
    */
-  postpone?(error: unknown, deliveries: number, deferMs: number | undefined): Promise<void>;
+  postpone?(error: unknown, deliveries: number, deferMs: number | undefined, isUncounted?: boolean): Promise<void>;
   /** Called when the event is dead-lettered or dropped undecoded. Never rejects. */
   remove?(): Promise<void>;
   /** Called when the event leaves the pipeline. If it is not settled, it stays at its source. */

@@ -54,7 +54,8 @@ export class StallDetector {
       if (forMs !== undefined) hanging.push({ event, run, forMs });
     };
     for (const [run, sinceMs] of this.runner.running) check(run.event, sinceMs, run);
-    for (const { event, sinceMs } of this.scheduler.lanes?.reader.listDecoding() ?? []) check(event, sinceMs);
+    const { lanes, keys } = this.scheduler;
+    for (const { event, sinceMs } of (lanes ?? keys)?.reader.listDecoding() ?? []) check(event, sinceMs);
     return hanging.sort((one, other) => other.forMs - one.forMs);
   }
 

@@ -1,4 +1,5 @@
 import type { DriverMessage } from '../driver/driver.js';
+import type { StoredRetry } from '../driver/waiting-stream.js';
 import type { FailureTally } from './outage-detector.js';
 import type { PendingMessage, Source } from './sources.js';
 
@@ -15,6 +16,8 @@ export class TrackedEvent implements PendingMessage {
   private renewalCount = 0;
   private runsBefore = Infinity;
   private lastFailure: Failure | undefined = undefined;
+  private storedRetry: StoredRetry | undefined = undefined;
+  private limitKey: string | undefined = undefined;
   private returnedAtMs: number | undefined = undefined;
   /** If it has not been redelivered here by then, another member of the queue group has it. */
   private expectedUntilMs = -Infinity;
@@ -85,6 +88,16 @@ export class TrackedEvent implements PendingMessage {
     return this.lastFailure;
   }
 
+  /** Its retry record, as last read or written here. */
+  get stored(): StoredRetry | undefined {
+    return this.storedRetry;
+  }
+
+  /** Its key by the option `perKey`. */
+  get key(): string | undefined {
+    return this.limitKey;
+  }
+
   /** Since when its handler has been returning without an ack. */
   get unackedSinceMs(): number | undefined {
     return this.returnedAtMs;
@@ -148,6 +161,14 @@ export class TrackedEvent implements PendingMessage {
 
   setRunCount(before: number): void {
     this.runsBefore = before;
+  }
+
+  setStored(stored: StoredRetry | undefined): void {
+    this.storedRetry = stored;
+  }
+
+  setKey(key: string | undefined): void {
+    this.limitKey = key;
   }
 
   start(): void {

@@ -7,6 +7,7 @@ import type { StartAt } from '../options/subscription.js';
 import type { EncodedData } from '../encoded-data.js';
 import type { ChannelSource } from '../channel-info.js';
 import type { CoreNats } from './core-nats.js';
+import type { WaitingStream } from './waiting-stream.js';
 
 /**
  * The interface between the delivery rules (`core/`) and one broker's client (`drivers/*`).
@@ -122,6 +123,9 @@ export interface Driver {
    */
   reserveChannel?(subject: string, purpose: ChannelPurpose): Promise<void>;
 
+  /** Makes no request. Omitted for STAN, which has neither naks nor deduplication. */
+  getWaitingStream?(service: string): WaitingStream;
+
   /**
    * Closes the subscriptions (durables survive), then the session, then the transport. Idempotent, and allowed in every
    * state. Each step is limited by the connect timeout, or by `withinMs` if that is less.
@@ -173,7 +177,7 @@ export interface Driver {
   native(): unknown;
 }
 
-export type ChannelPurpose = 'deadLetters' | 'control' | 'replays';
+export type ChannelPurpose = 'deadLetters' | 'control' | 'replays' | 'waiting';
 
 /** Finds the stream that stores a subject. Publishes to one stream are sent in call order. */
 export interface StreamRouter {
@@ -285,6 +289,8 @@ export interface DriverMessage {
   readonly text?: string;
   /** The event's headers as text (`core/payload/headers`), read on first use; empty, or another client's text, if it has none. */
   readonly headerText: string;
+  /** The ack subject. Omitted for STAN. */
+  readonly reply?: string;
   /** The broker client's own message object. */
   readonly native: unknown;
   /**

@@ -211,12 +211,12 @@ export class ParkedSource implements Source {
     this.events.applied(this.parked, mayHaveNext);
   }
 
-  async postpone(error: unknown, deliveries: number, deferMs: number | undefined): Promise<void> {
+  async postpone(error: unknown, deliveries: number, deferMs: number | undefined, isUncounted = false): Promise<void> {
     const waitMs = deferMs ?? backoffDelayMs(this.retry ?? getDefaults(RetryOptions), deliveries);
     const { name, message } = describeError(error);
     // Databases refuse some control characters, and commands print the text.
     const lastError = printableLines(`${name}: ${message}`).slice(0, 1_000);
-    const failure = { notBeforeMs: this.events.scheduleRetry(waitMs), lastError };
+    const failure = { notBeforeMs: this.events.scheduleRetry(waitMs), lastError, ...(isUncounted && { isUncounted }) };
     await this.events.change('count a failure', (store, tx) => store.failParked(tx, this.parked, failure));
   }
 

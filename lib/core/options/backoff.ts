@@ -21,9 +21,9 @@ export function assertNoDeliveryLimit(given: StanSubscriptionOptions, location: 
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function assertBackoffOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
-  const conflict = options.backoffMs === undefined ? undefined : findConflict(options);
-  if (conflict !== undefined)
-    throw new InvalidOptionError('backoffMs', `false ${conflict}`, options.backoffMs, { owner });
+  const name = options.backoffMs === undefined ? 'perKey' : 'backoffMs';
+  const conflict = options[name] === undefined ? undefined : findConflict(options);
+  if (conflict !== undefined) throw new InvalidOptionError(name, `false ${conflict}`, options[name], { owner });
 }
 
 function findConflict(options: ResolvedSubscriptionOptions): string | undefined {

@@ -4,7 +4,7 @@ import type { StanSubscriptionOptions } from './subscription.js';
 /**
  * Options for a handler that runs in every instance, as for caches and WebSockets: no queue group, no durable, and only
  * events that are published while the instance is running. It turns off a server's default `inbox`, `version` and
- * `singleActive`, which let only one instance handle an event, and `backoffMs`, which needs a durable.
+ * `singleActive`, which let only one instance handle an event, and `backoffMs` and `perKey`, which need a durable.
  * @publicApi
  */
 export function broadcast(): BroadcastOptions {
@@ -16,6 +16,7 @@ export function broadcast(): BroadcastOptions {
     version: false,
     singleActive: false,
     backoffMs: false,
+    perKey: false,
   });
 }
 
@@ -32,6 +33,7 @@ export interface BroadcastOptions {
   readonly singleActive: false;
   /** Optional, so that code which builds this type itself still compiles. */
   readonly backoffMs?: false;
+  readonly perKey?: false;
 }
 
 /**
@@ -51,9 +53,10 @@ export function resolveUngroupedDefaults(
     typeof defaults.durableName === 'string' && (handler.durableName ?? durableName) === undefined;
   const hasFixedId = !clientIdIsGenerated && clientIdSource !== 'pod';
   if (queueGroup !== false || !inheritsDurable || hasFixedId) return { defaults, hasImpliedPodDurable: false };
+  const ungrouped = { ...defaults, backoffMs: false, perKey: false, startAt } as const;
   return !mayKeepPodDurable || clientIdIsGenerated || generatedPodName.test(clientId)
-    ? { defaults: { ...defaults, durableName: false, backoffMs: false, startAt }, hasImpliedPodDurable: false }
-    : { defaults: { ...defaults, backoffMs: false, startAt }, hasImpliedPodDurable: true };
+    ? { defaults: { ...ungrouped, durableName: false }, hasImpliedPodDurable: false }
+    : { defaults: ungrouped, hasImpliedPodDurable: true };
 }
 
 /**

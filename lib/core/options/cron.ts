@@ -12,6 +12,7 @@ export const cronDefaults: StanSubscriptionOptions = {
   startAt: 'new',
   sparesOutages: false,
   lane: false,
+  perKey: false,
   version: false,
   inbox: false,
   singleActive: false,

@@ -4,6 +4,7 @@ import { assertBackoffOptions, assertNoDeliveryLimit } from './backoff.js';
 import type { ResolvedConnectionOptions } from './connection.js';
 import { InboxOptions, VersionOptions } from './exactly-once.js';
 import type { ResolvedVersionOptions } from './exactly-once.js';
+import { PerKeyOptions, RateLimitOptions } from './limits.js';
 import { getDefaults, optionName, readOptionGroup, assertMaxDelay } from './rules.js';
 import type { OptionLocation, ResolvedSwitches } from './rules.js';
 import {
@@ -31,14 +32,17 @@ export function resolveSubscriptionOptions(
 ): ResolvedSubscriptionOptions {
   const own = readSubscriptionOptions(handlerOptions ?? {}, location);
   const inherited = readSubscriptionOptions(serverDefaults ?? {}, { path: 'subscription' });
-  const merged = { ...getDefaults<StanSubscriptionOptions, Computed>(StanSubscriptionOptions), ...inherited, ...own };
+  const hasKeys = Boolean(own.perKey ?? inherited.perKey);
+  const defaults = getDefaults<StanSubscriptionOptions, Computed>(StanSubscriptionOptions);
+  const merged = { ...defaults, ...(hasKeys && { maxInFlight: perKeyMaxInFlight }), ...inherited, ...own };
+  const defaultConcurrency = hasKeys ? Math.min(defaults.maxInFlight, merged.maxInFlight) : merged.maxInFlight;
   const switches = undefinedWhereOff(merged);
   const { backoffMs } = switches;
   if (backoffMs !== undefined) assertNoDeliveryLimit(own, location);
   const resolved = Object.freeze({
     ...switches,
     ...(backoffMs !== undefined && { maxDeliveries: backoffMs.length + 1, sparesOutages: undefined }),
-    concurrency: resolveConcurrency(own, inherited, merged.maxInFlight, location),
+    concurrency: resolveConcurrency(own, inherited.concurrency ?? defaultConcurrency, merged.maxInFlight, location),
     retry: resolveRetry(mergeRetry(inherited.retry, own.retry) ?? merged.retry, location),
     version: resolveVersion(merged.version),
     onUndecodable: merged.onUndecodable ?? (switches.deadLetter === undefined ? 'leave' : 'deadLetter'),
@@ -46,6 +50,9 @@ export function resolveSubscriptionOptions(
   assertConsistent(resolved, location);
   return resolved;
 }
+
+/** A wide window lets the events of other keys arrive behind a backlog. */
+const perKeyMaxInFlight = 1_000;
 
 /** Options whose default follows from another one. */
 type Computed = 'concurrency' | 'onUndecodable';
@@ -55,7 +62,7 @@ type Computed = 'concurrency' | 'onUndecodable';
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function readSubscriptionOptions(input: unknown, location: OptionLocation): StanSubscriptionOptions {
-  const { startAt, retry, backoffMs, deadLetter, version, inbox, ...plain } = readOptionGroup(
+  const { startAt, retry, backoffMs, rateLimit, perKey, deadLetter, version, inbox, ...plain } = readOptionGroup(
     StanSubscriptionOptions,
     input,
     location,
@@ -65,6 +72,8 @@ export function readSubscriptionOptions(input: unknown, location: OptionLocation
     ...(startAt === undefined ? {} : { startAt: copyStartAt(startAt) }),
     ...(retry === undefined ? {} : { retry: readRetry(retry, location) }),
     ...(backoffMs === undefined ? {} : { backoffMs: backoffMs === false ? false : Object.freeze([...backoffMs]) }),
+    ...(rateLimit === undefined ? {} : { rateLimit: readLimit(RateLimitOptions, rateLimit, 'rateLimit', location) }),
+    ...(perKey === undefined ? {} : { perKey: readLimit(PerKeyOptions, perKey, 'perKey', location) }),
     ...(deadLetter === undefined ? {} : { deadLetter: readDeadLetter(deadLetter, location) }),
     ...(version === undefined ? {} : { version: readVersion(version, location) }),
     ...(inbox === undefined ? {} : { inbox: readInbox(inbox, location) }),
@@ -74,6 +83,11 @@ export function readSubscriptionOptions(input: unknown, location: OptionLocation
 function readRetry(input: RetryOptions | false, location: OptionLocation): RetryOptions | false {
   if (input === false) return false;
   return Object.freeze(readOptionGroup(RetryOptions, input, { ...location, path: optionName(location, 'retry') }));
+}
+
+function readLimit<Input>(group: new () => object, input: Input, name: string, location: OptionLocation): Input {
+  if (typeof input !== 'object') return input;
+  return Object.freeze(readOptionGroup(group, input, { ...location, path: optionName(location, name) })) as Input;
 }
 
 function readDeadLetter(input: DeadLetterOptions | false, location: OptionLocation): DeadLetterOptions | false {
@@ -110,11 +124,11 @@ function resolveRetry(merged: RetryOptions | false, location: OptionLocation): R
  */
 function resolveConcurrency(
   own: StanSubscriptionOptions,
-  inherited: StanSubscriptionOptions,
+  inherited: number,
   maxInFlight: number,
   { owner }: OptionLocation,
 ): number {
-  const concurrency = own.concurrency ?? inherited.concurrency ?? maxInFlight;
+  const concurrency = own.concurrency ?? inherited;
   if (concurrency <= maxInFlight) return concurrency;
   if (own.concurrency === undefined && own.maxInFlight !== undefined) return maxInFlight;
   const expected = `at most maxInFlight (${maxInFlight})`;
@@ -228,6 +242,15 @@ export function assertSubscribable(intended: IntendedSubscription): void {
       'false on NATS Streaming, which cannot delay a redelivery: use JetStream, or catch the error and add a delayed ' +
       'event to the outbox';
     throw new InvalidOptionError('backoffMs', expected, subscription.backoffMs, { owner: where });
+  }
+  const { perKey, rateLimit } = subscription;
+  if (perKey !== undefined && connection.driver === undefined) {
+    const expected = 'false on NATS Streaming, which cannot take an event back: use JetStream';
+    throw new InvalidOptionError('perKey', expected, perKey, { owner: where });
+  }
+  if (typeof rateLimit === 'object' && connection.driver === undefined) {
+    const expected = 'the name of a limiter in rateLimiters on NATS Streaming, since perSecond needs JetStream';
+    throw new InvalidOptionError('rateLimit', expected, rateLimit, { owner: where });
   }
   if (deadLetter !== undefined && covers(subject, deadLetter.subject)) {
     const expected = `a subject other than the handler's own, ${subject}`;

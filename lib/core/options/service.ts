@@ -22,6 +22,11 @@ export function getSchedulesSubject(service: string): string {
   return `${service}:cron-schedules`;
 }
 
+/** The first token of the subjects in a service's waiting stream. */
+export function getWaitingSubject(service: string): string {
+  return `${service}:waiting`;
+}
+
 /** The subject of a service's dead letters. */
 export function getDeadLetterSubject(service: string): string {
   return `${service}:dead`;

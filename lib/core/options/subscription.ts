@@ -2,6 +2,8 @@ import { describeValue } from '../errors/describe.js';
 import { InvalidSubjectError } from '../errors/options.js';
 import { InboxOptions, VersionOptions } from './exactly-once.js';
 import type { ResolvedVersionOptions } from './exactly-once.js';
+import { PerKeyOptions } from './limits.js';
+import type { RateLimitOptions } from './limits.js';
 import {
   Expect,
   ExpectDurationMs,
@@ -115,6 +117,8 @@ export class DeadLetterOptions {
 export const startAtExpected =
   'exactly one of "new", "lastReceived", "first", { sequence } from 1, { time } not in the future, ' +
   `{ agoMs } from 0 to ${maxInt64DurationMs}`;
+
+const rateLimitExpected = '{ perSecond }, the name of a limiter in rateLimiters, or false';
 
 const maxBackoffSteps = 100;
 const maxBackoffMs = 30 * 24 * 3_600_000;
@@ -236,12 +240,19 @@ export class StanSubscriptionOptions {
   @Expect(backoffExpected, isBackoffOrFalse)
   readonly backoffMs?: readonly number[] | false = false;
   /**
-   * The name of a limiter in the server's `rateLimiters`. Each run first takes one point of it, and the event waits for
-   * that point before any transaction starts. Excludes `ackMode: 'onDelivery'`.
+   * `{ perSecond }`, which needs JetStream, or the name of a limiter in the server's `rateLimiters`. Each run first takes
+   * one point, and the event waits for it before any transaction starts. Excludes `ackMode: 'onDelivery'`.
    * @defaultValue false
    */
-  @Expect('the name of a limiter in rateLimiters, or false', (value) => value === false || isName(value))
-  readonly rateLimit?: string | false = false;
+  @Expect(rateLimitExpected, (value) => value === false || isName(value) || isObject(value))
+  readonly rateLimit?: RateLimitOptions | string | false = false;
+  /**
+   * Lets keys take turns, each within its own limits, in any order. It changes the defaults to `maxInFlight: 1000` and
+   * `concurrency: 64`, and needs and excludes the same as `backoffMs`.
+   * @defaultValue false
+   */
+  @ExpectGroupOrFalse(PerKeyOptions, 'an object such as { key, concurrency, perSecond },')
+  readonly perKey?: PerKeyOptions | false = false;
   /**
    * Where an event goes after `maxDeliveries`, a `NonRetriableException`, a failed validation or undecodable bytes.
    * Without it, the server redelivers the event forever.

@@ -382,15 +382,29 @@ export class JetStreamApi {
   async request<Response>(subject: string, body?: unknown, timeoutMs = this.timeoutMs): Promise<Response> {
     const payload = body === undefined ? '' : JSON.stringify(body);
     const operation = subject.split('.', 2).join('.');
-    let message: NatsMessage;
+    const message = await this.send(`${this.prefix}.${subject}`, payload, operation, { timeoutMs });
+    return this.parse(message, operation) as Response;
+  }
+
+  /** Sends a request to any subject. `operation` names it in a `JetStreamApiError`. */
+  async send(
+    subject: string,
+    payload: string | Uint8Array,
+    operation: string,
+    { timeoutMs = this.timeoutMs, headers }: { timeoutMs?: number; headers?: NatsMessage['headers'] } = {},
+  ): Promise<NatsMessage> {
     try {
-      message = await this.connection().request(`${this.prefix}.${subject}`, payload, { timeout: timeoutMs });
+      return await this.connection().request(subject, payload, { timeout: timeoutMs, ...(headers && { headers }) });
     } catch (cause) {
       const reason = errorText(cause);
       if (hasName(cause, 'PermissionViolationError'))
         throw new JetStreamApiError(`${reason}; ${permissionAdvice}`, forbidden, 0, { cause });
       throw new JetStreamApiError(`no response to ${operation}: ${reason}`, 503, 0, { cause });
     }
+  }
+
+  /** @throws JetStreamApiError if the response is an error */
+  parse(message: NatsMessage, operation: string): unknown {
     const response = parseJsonObject<Reply>(message);
     if (response === undefined)
       throw new JetStreamApiError(
@@ -398,7 +412,7 @@ export class JetStreamApi {
         503,
       );
     const { error } = response;
-    if (error === undefined) return response as Response;
+    if (error === undefined) return response;
     throw new JetStreamApiError(error.description ?? 'refused', error.code ?? 500, error.err_code);
   }
 }

@@ -17,6 +17,7 @@ import type {
   StreamRouter,
   SubscriptionIdentity,
 } from '../../core/driver/driver.js';
+import type { WaitingStream } from '../../core/driver/waiting-stream.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
@@ -52,6 +53,7 @@ import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { SubjectMappings } from './publishing/subject-mappings.js';
 import { JetStreamStreams } from './jetstream-streams.js';
+import { JetStreamWaitingStream } from './jetstream-waiting-stream.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
 import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
@@ -325,6 +327,16 @@ export class JetStreamDriver implements Driver {
   reserveChannel(subject: string, purpose: ChannelPurpose): Promise<void> {
     this.streams.purposes.set(subject, purpose);
     return this.ensureChannel(subject);
+  }
+
+  getWaitingStream(service: string): WaitingStream {
+    // A request that is buffered during a reconnect would hold up its event until it times out.
+    const getConnection = (): NatsConnection => {
+      if (!this.isUp) throw new NotConnectedError('ask the server');
+      return this.flushedConnection();
+    };
+    const api = new JetStreamApi(getConnection, this.options.connectTimeoutMs, this.jetstream.domain);
+    return new JetStreamWaitingStream(service, api, this.jetstream, this.requestWithRetry.bind(this));
   }
 
   findRespondingStream(subject: string): Promise<string | undefined> {

@@ -46,6 +46,8 @@ const smallStreams = {
   control: { max_bytes: 4 * mebibyte },
   // Handled replays are deleted, and a full stream rejects new ones, so that their dead letters stay open.
   replays: { max_bytes: 32 * mebibyte, retention: 'interest', discard: 'new' },
+  // About 100,000 retry records.
+  waiting: { max_bytes: 64 * mebibyte },
 } as const;
 
 export function findDeclared({ declare }: ResolvedJetStreamOptions, subject: string): DeclaredStream | undefined {

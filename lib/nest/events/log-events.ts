@@ -209,7 +209,7 @@ export function logParkingEvent(logger: LoggerService, event: CountingEvent): vo
     logger.warn(
       `${consumer}: version ${expected} of ${stream} ${JSON.stringify(key)} is missing; ` +
         `${parked} parked events have waited for it since ${since.toISOString()}: ` +
-        'replay its dead letter, or skip it with StanParked.skip()',
+        'unless it is waiting for a retry ("nestjs-stan retries list"), replay its dead letter, or skip it with StanParked.skip()',
     );
     return;
   }

@@ -17,18 +17,23 @@ export class RetryLaterException extends RpcException {
     setBrand(this, 'RetryLaterException');
   }
 
+  readonly countsAsAttempt: boolean;
+
   /**
    * @param delayMs - the minimum time until the next attempt, in milliseconds; at least 0. Within the ack wait the
    * event is retried in this process; otherwise on the first redelivery after the delay. Another process that receives
    * the redelivery does not know the delay.
    * @param reason - shown in logs and events
+   * @param options - with `countsAsAttempt: false` the run uses no step of `backoffMs` or `maxDeliveries`
    */
   constructor(
     readonly delayMs: number,
     reason = `try again in ${delayMs} ms`,
+    options?: { readonly countsAsAttempt?: boolean | undefined },
   ) {
     super(reason);
     this.name = new.target.name;
+    this.countsAsAttempt = options?.countsAsAttempt !== false;
     if (!Number.isFinite(delayMs) || delayMs < 0) {
       throw new RangeError(`RetryLaterException: delayMs must be a finite number of at least 0, got ${delayMs}`);
     }
@@ -67,13 +72,20 @@ export class NonRetriableException extends RpcException {
  */
 export const exceptionClassifier: FailureClassifier = {
   isFinal: (error) =>
-    (isError(error) && (error instanceof UnusableKeyError || error instanceof MissingEventIdError)) ||
+    (isError(error) && (isFinalKeyError(error) || error instanceof MissingEventIdError)) ||
     hasBrand(error, 'NonRetriableException') ||
     (getThrowingPipe(error) === 'validation' && !isRetryLater(error)) ||
     isInvalidEvent(error) ||
     isValidationFailure(error),
   retryLaterMs: (error) => (isRetryLater(error) ? error.delayMs : undefined),
+  // The exceptions of an older copy lack the field.
+  isUncounted: (error) => isRetryLater(error) && (error.countsAsAttempt as unknown) === false,
 };
+
+/** The key of `perKey` does not identify the event or its order, so a failure to read it is retried like any other. */
+function isFinalKeyError(error: Error): boolean {
+  return error instanceof UnusableKeyError && error.option !== 'perKey.key';
+}
 
 /** The statuses with which Nest's pipes reject a value: 400 by default, or 422 through `errorHttpStatusCode`. */
 const validationStatuses: readonly unknown[] = [400, 422];

@@ -174,14 +174,14 @@ function toSubscribable(
     hasStableService,
     hasDurableReplays: hasStableService && !isBroadcastInPod,
     hasOwnStartAt,
-    hasOwnMaxInFlight: (handler.options.maxInFlight ?? server.subscription.maxInFlight) !== undefined,
+    hasOwnMaxInFlight: (handler.options.maxInFlight ?? server.subscription.maxInFlight ?? options.perKey) !== undefined,
     podName: hasImpliedPodDurable ? clientId : undefined,
     subject,
     callback,
     options,
     contract: getContract(handler),
     cron,
-    extendsAckWait: cron !== undefined || options.backoffMs !== undefined || options.rateLimit !== undefined,
+    extendsAckWait: (cron ?? options.backoffMs ?? options.rateLimit ?? options.perKey) !== undefined,
   };
 }
 
@@ -197,7 +197,7 @@ function assertKnownLimiter(
   { rateLimiters = new Map() }: ResolvedServerOptions,
   owner: string,
 ): void {
-  if (rateLimit === undefined || rateLimiters.has(rateLimit)) return;
+  if (typeof rateLimit !== 'string' || rateLimiters.has(rateLimit)) return;
   const known = rateLimiters.size === 0 ? 'it has none' : listed(rateLimiters.keys());
   throw new InvalidOptionError('rateLimit', `a name in the server's rateLimiters (${known})`, rateLimit, { owner });
 }

@@ -28,10 +28,12 @@ import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js'
 import { logLine } from '../log/log.js';
 import { HandlerSubscription } from './handler-subscription.js';
 import type { ServerContext, Subscribed } from './handler-subscription.js';
+import { WaitingStreams } from './waiting-streams.js';
 
 /** Builds the subscriptions of a server's handlers and replay inboxes, and owns what their pipelines share. */
 export class HandlerFactory {
   readonly deadLetterRequests = new DeadLetterRequests();
+  readonly waiting: WaitingStreams;
   /** Set once a handler or one of its batches needs the event store. */
   gates: Gates | undefined;
   /** The event store, if the start has prepared it only for a batch. */
@@ -50,6 +52,7 @@ export class HandlerFactory {
     private readonly publisher: DeadLetterPublisher,
   ) {
     const { clock, options, events } = context;
+    this.waiting = new WaitingStreams(context, problems);
     // Limiters follow the real clock, so a test harness skips them.
     for (const [name, limiter] of (clock.realTime === undefined ? options.rateLimiters : undefined) ?? [])
       this.quotas.set(name, new Quota({ name, limiter, clock, problems, log: events.log }));
@@ -82,9 +85,15 @@ export class HandlerFactory {
       const gatedHandler = gated.get(handler);
       const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
       const slots = gate === undefined ? undefined : this.gates?.slots;
-      const limits = [this.quotas.get(handler.options.rateLimit), slots].filter((limit) => limit !== undefined);
+      const { rateLimit } = handler.options;
+      const quota =
+        typeof rateLimit === 'object'
+          ? this.waiting.createRate(handler, rateLimit.perSecond)
+          : this.quotas.get(rateLimit);
+      const limits = [quota, slots].filter((limit) => limit !== undefined);
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
+        ...this.waiting.createSetup(handler),
         limits: limits.length === 0 ? undefined : limits,
         allowsLongRuns: this.context.driver.extendsAckWait,
         decode: createDecode(handler, decoder),

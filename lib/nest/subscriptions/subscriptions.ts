@@ -91,6 +91,7 @@ export class Subscriptions {
       'the limits of its streams',
       Promise.all(handlers.map((handler) => checkStream(this.driver, handler))),
     );
+    await this.startup.waitFor('its waiting stream', this.factory.waiting.open(handlers));
     const withServiceRecords = await this.startup.waitFor('the event store', findHandlersWithServiceRecords(checked));
     // The app may begin to shut down while it is still starting.
     if (this.isDraining()) throw new StanClosedError('listen');
@@ -187,7 +188,7 @@ export class Subscriptions {
     return {
       ...(cron !== undefined && { cron }),
       ...(backoffMs !== undefined && { backoffMs }),
-      ...(rateLimit !== undefined && { rateLimit }),
+      ...(typeof rateLimit === 'object' ? rateLimit : rateLimit !== undefined && { rateLimit }),
     };
   }
 

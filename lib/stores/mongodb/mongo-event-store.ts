@@ -251,9 +251,9 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   }
 
   override async failParked(session: Session, entity: EntityVersion, failure: ParkedFailure): Promise<void> {
-    const { notBeforeMs, lastError } = failure;
+    const { notBeforeMs, lastError, isUncounted = false } = failure;
     const events = await this.collection('parked');
-    const change = { $set: { notBeforeMs, lastError }, $inc: { attempts: 1 } };
+    const change = { $set: { notBeforeMs, lastError }, $inc: { attempts: isUncounted ? 0 : 1 } };
     await events.updateOne(toVersionFilter(entity), change, { session });
   }
 

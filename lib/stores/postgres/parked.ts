@@ -120,13 +120,14 @@ export class PostgresParked<Tx> {
     return rows.map(toParkedEvent);
   }
 
-  async failParked(tx: Tx, entity: EntityVersion, { notBeforeMs, lastError }: ParkedFailure): Promise<void> {
+  async failParked(tx: Tx, entity: EntityVersion, failure: ParkedFailure): Promise<void> {
+    const { notBeforeMs, lastError, isUncounted = false } = failure;
     const { consumer, stream, key, version } = entity;
     await this.sql.query(
       tx,
-      `UPDATE ${this.sql.schema}.parked SET attempts = attempts + 1, not_before = $5, last_error = $6
+      `UPDATE ${this.sql.schema}.parked SET attempts = attempts + $7, not_before = $5, last_error = $6
         WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = $4`,
-      [consumer, stream, key, version, Math.round(notBeforeMs), lastError],
+      [consumer, stream, key, version, Math.round(notBeforeMs), lastError, isUncounted ? 0 : 1],
     );
   }
 

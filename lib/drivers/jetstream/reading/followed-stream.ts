@@ -72,6 +72,8 @@ const clockDifferenceMs = 5_000;
  * operator may be replacing the consumer.
  */
 const recheckMs = 1_000;
+/** Handlers that are merely running normally end within this time. */
+const blockedMoveMs = 15_000;
 
 /**
  * Decides where a subscription reads, while operators move its subject between streams and delete, recreate or restore
@@ -91,6 +93,8 @@ export class FollowedStream {
   private move: (MovedSubject & { readonly home: string; readonly streams: readonly string[] }) | undefined;
   /** An unusable consumer that was deleted. It is kept across failed attempts to create the next one. */
   private outdated: ConsumerInfo | undefined;
+  /** Since when only unacked events have kept it on a stream that has lost the subject. */
+  private blockedSinceMs: number | undefined;
 
   constructor(
     private readonly request: Pick<
@@ -220,9 +224,10 @@ export class FollowedStream {
       this.left.set(config.name, { created, sentTo: before.consumer.delivered.stream_seq });
     }
     if (!hasLostSubject || (before.consumer !== undefined && !isDrained)) {
-      this.clearProblem();
+      await this.checkBlockedMove(before, hasLostSubject);
       return (await this.followMove(before)) ?? before;
     }
+    this.blockedSinceMs = undefined;
     const next = await streams.check(subject);
     const between = await this.findBetween(next?.name);
     if (between !== undefined) return between;
@@ -438,6 +443,20 @@ export class FollowedStream {
       const [, stream, sequence] = sourceHeader.exec(headers) ?? [];
       return stream !== this.position.name || Number(sequence) > lastHandled;
     });
+  }
+
+  /** An event that waits for a retry may keep the subscription from following its subject for days. */
+  private async checkBlockedMove({ stream, consumer }: ReadTarget, hasLostSubject: boolean): Promise<void> {
+    const nowMs = this.host.clock.nowMs();
+    const isBlocked = hasLostSubject && consumer?.num_pending === 0;
+    this.blockedSinceMs = isBlocked ? (this.blockedSinceMs ?? nowMs) : undefined;
+    if (nowMs - (this.blockedSinceMs ?? nowMs) < blockedMoveMs) {
+      this.clearProblem();
+      return;
+    }
+    const reason = `the stream "${stream.config.name}" has lost its subject, and new events wait until its unacked ones have ended`;
+    const advice = 'see them with "nestjs-stan retries list", and retry or dead-letter them';
+    this.host.reconnector.report(this, subscriptionProblem(this.request.subject, reason, advice));
   }
 
   private reportNoStream(name: string): void {

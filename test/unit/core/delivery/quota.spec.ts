@@ -1,3 +1,4 @@
+import { RateLimiterMemory, RateLimiterUnion } from 'rate-limiter-flexible';
 import { describe, expect, it } from 'vitest';
 import { Quota } from '../../../../lib/core/delivery/quota.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
@@ -36,6 +37,21 @@ function createLimitedHandler(options: StanSubscriptionOptions = {}) {
 const stepMs = 1_050;
 
 describe('a handler with rateLimit', () => {
+  it('waits for the longest refusal of a RateLimiterUnion, and reports a part of it that fails', async () => {
+    const { handler, limiter, problems } = createLimitedHandler();
+    const parts = [10, 50].map((duration) => new RateLimiterMemory({ keyPrefix: `${duration}s`, points: 0, duration }));
+    const union = new RateLimiterUnion(...parts);
+    const refusal: unknown = await union.consume('provider').catch((rejection: unknown) => rejection);
+    const reject = (value: unknown) => () => Promise.reject(value as Error);
+    limiter.fault = reject(refusal);
+    await handler.arrive(1);
+    await handler.clock.advance(20_000);
+    expect([limiter.keys.length, problems.list()]).toEqual([1, []]);
+    limiter.fault = reject({ ...(refusal as object), day: new Error('Redis is down') });
+    await handler.clock.advance(35_000);
+    expect(problems.list()).toEqual([expect.stringContaining('Redis is down')]);
+  });
+
   it('starts one event per point in order, with two requests each however long the backlog is', async () => {
     const { handler, limiter, started } = createLimitedHandler();
     for (let sequence = 1; sequence <= 20; sequence += 1) await handler.arrive(sequence);

@@ -1,0 +1,219 @@
+import { randomUUID } from 'node:crypto';
+
+import { nsPerMs } from '../../core/clock.js';
+import type { RetryRecord, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
+import { getWaitingSubject } from '../../core/options/service.js';
+import { rawHeaders } from './connection/vendor-internals.js';
+import { escapeName } from './escape-name.js';
+import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './jetstream-api.js';
+import type { ConsumerInfo, EventSelector, JetStreamApi, StoredEvent, StreamInfo } from './jetstream-api.js';
+import type { ResolvedJetStreamOptions } from './jetstream-options.js';
+import { nakText } from './reading/jetstream-message.js';
+import { createSingleSubjectConfig } from './stream-config.js';
+
+/** Keeps records on `<service>:waiting.event.<stream>.<consumer>.<sequence>`, and points on `<service>:waiting.point`. */
+export class JetStreamWaitingStream implements WaitingStream {
+  private readonly prefix: string;
+  private name = '';
+  private createdAtMs = 0;
+  private recreating: Promise<void> | undefined;
+  /** By stream and consumer. */
+  private readonly isOlderConsumer = new Map<string, boolean>();
+
+  constructor(
+    service: string,
+    private readonly api: JetStreamApi,
+    private readonly options: ResolvedJetStreamOptions,
+    private readonly withRetry: (subject: string, request: () => Promise<void>) => Promise<void>,
+  ) {
+    // A queue group may have any name, and one with dots could fall into a stream of events.
+    this.prefix = getWaitingSubject(/^[\w:-]+$/.test(service) ? service : escapeName(service));
+  }
+
+  open(): Promise<void> {
+    return this.withRetry(`${this.prefix}.>`, async () => {
+      await this.ensure();
+      const subject = `${this.prefix}.probe.${randomUUID()}`;
+      await this.get({ last_by_subj: subject });
+      await this.deleteRevision((await this.publish(subject, '')).seq);
+    });
+  }
+
+  async read({ ack, timestampNs }: Pick<RetryRecord, 'ack' | 'timestampNs'>): Promise<StoredRetry | undefined> {
+    const stored = parseRecord(await this.get({ last_by_subj: this.getSubject(ack) }));
+    return stored?.record.timestampNs === timestampNs ? stored : undefined;
+  }
+
+  async predates({ ack, timestampNs }: Pick<RetryRecord, 'ack' | 'timestampNs'>): Promise<boolean> {
+    if (timestampNs >= this.createdAtMs * nsPerMs) return false;
+    const { stream, consumer } = parseAck(ack);
+    const key = `${stream}.${consumer}`;
+    const isOlder =
+      this.isOlderConsumer.get(key) ??
+      Date.parse((await this.api.consumerInfo(stream, consumer)).created) < this.createdAtMs;
+    this.isOlderConsumer.set(key, isOlder);
+    return isOlder;
+  }
+
+  async write(record: RetryRecord, previous: StoredRetry | undefined, header?: string): Promise<StoredRetry> {
+    const { seq } = await this.publish(this.getSubject(record.ack), JSON.stringify(record), header);
+    // A message that only `max_msgs_per_subject` has removed comes back after a crash of the server. A lower
+    // revision means that the stream is new, and has given the previous one to another record.
+    if (previous !== undefined && previous.revision < seq) await this.delete(previous);
+    return toStored(seq, record);
+  }
+
+  async delete({ revision }: StoredRetry): Promise<void> {
+    await this.deleteRevision(revision).catch(() => undefined);
+  }
+
+  async claim(id: string): Promise<boolean> {
+    try {
+      return (await this.publish(`${this.prefix}.point`, '', `Nats-Msg-Id: ${id}`)).duplicate !== true;
+    } catch (error) {
+      if (hasCode(error, duplicateInProcess)) return false;
+      throw error;
+    }
+  }
+
+  async *list(after: number, matches: (record: RetryRecord) => boolean): ReturnType<WaitingStream['list']> {
+    const last = (await this.find())?.state.last_seq ?? 0;
+    const consumers = new Map<string, ConsumerInfo | undefined>();
+    const isWaiting = async ({ record, revision }: StoredRetry): Promise<boolean> => {
+      const { stream, consumer } = parseAck(record.ack);
+      const key = `${stream}.${consumer}`;
+      if (!consumers.has(key)) consumers.set(key, await unlessMissing(this.api.consumerInfo(stream, consumer)));
+      const info = consumers.get(key);
+      if (info === undefined || record.sequence <= (info.ack_floor?.stream_seq ?? 0)) return false;
+      return (await this.read(record))?.revision === revision;
+    };
+    for (let revision = after; revision < last;) {
+      const found = await this.get({ seq: revision + 1, next_by_subj: `${this.prefix}.event.>` });
+      if (found === undefined || found.message.seq > last) return;
+      revision = found.message.seq;
+      const stored = parseRecord(found);
+      const isListed = stored !== undefined && matches(stored.record) && (await isWaiting(stored));
+      yield isListed ? stored : { revision, record: undefined };
+    }
+  }
+
+  async redeliver(stored: StoredRetry, deadLetterBy: string | undefined): Promise<boolean> {
+    const { record, revision } = stored;
+    const { stream, consumer } = parseAck(record.ack);
+    const nowMs = getServerTimeMs(await this.api.consumerInfo(stream, consumer));
+    // The server also accepts a nak for an event that is running, which would then run twice.
+    if (record.retryAt <= nowMs + dueSoonMs) return false;
+    let due: StoredRetry;
+    try {
+      due = await this.write({ ...record, retryAt: nowMs, deadLetterBy }, stored, expectRevision(revision));
+    } catch (error) {
+      if (hasCode(error, ...wrongLastSequence)) return false;
+      throw error;
+    }
+    try {
+      await this.api.send(record.ack, nakText, 'a nak');
+    } catch (error) {
+      // An overdue record could not be retried again.
+      await this.write(record, due, expectRevision(due.revision)).catch(() => undefined);
+      throw error;
+    }
+    return true;
+  }
+
+  private async find(): Promise<StreamInfo | undefined> {
+    const found = await this.api.findStream(`${this.prefix}.>`);
+    if (found !== undefined) this.name = found.config.name;
+    return found;
+  }
+
+  private async ensure(): Promise<void> {
+    // Without `duplicate_window`, which the options may make too short for a point.
+    const { duplicate_window: _, ...common } = createSingleSubjectConfig(this.options, this.prefix, 'waiting');
+    const config = { ...common, subjects: [`${this.prefix}.>`], max_msgs_per_subject: 2, max_age: maxAgeNs };
+    const found = await this.find();
+    if (found === undefined && this.options.streams === 'require')
+      throw configurationError("streams: 'require' creates no stream for it", `add ${JSON.stringify(config)}`);
+    const stream = found ?? (await this.api.createStream(config));
+    this.name = stream.config.name;
+    this.createdAtMs ||= Date.parse(stream.created);
+  }
+
+  private async publish(subject: string, text: string, header?: string): Promise<PubAck> {
+    const headers = header === undefined ? undefined : rawHeaders(`NATS/1.0\r\n${header}\r\n\r\n`);
+    const operation = `a publish to "${this.prefix}.>"`;
+    const send = async (): Promise<PubAck> =>
+      this.api.parse(await this.api.send(subject, text, operation, { headers }), operation) as PubAck;
+    try {
+      return await send();
+    } catch (error) {
+      // Only a service recreates a stream that was deleted.
+      if (!(error instanceof JetStreamApiError && error.isNoResponders) || this.createdAtMs === 0) throw error;
+      await (this.recreating ??= this.ensure().finally(() => (this.recreating = undefined)));
+      return send();
+    }
+  }
+
+  private get(selector: EventSelector): Promise<StoredEvent | undefined> {
+    return unlessMissing(this.api.getEvent(this.name, selector));
+  }
+
+  private async deleteRevision(seq: number): Promise<void> {
+    await this.api.request(`STREAM.MSG.DELETE.${this.name}`, { seq, no_erase: true });
+  }
+
+  private getSubject(ack: string): string {
+    const { stream, consumer, sequence } = parseAck(ack);
+    return `${this.prefix}.event.${stream}.${consumer}.${sequence}`;
+  }
+}
+
+interface PubAck {
+  readonly seq: number;
+  readonly duplicate?: boolean;
+}
+
+/** Twice the longest step of `backoffMs`. */
+const maxAgeNs = 60 * 86_400_000 * nsPerMs;
+
+/** Allows for the difference between the clocks of an instance and the server. */
+const dueSoonMs = 2_000;
+
+/** Source: nats-server 2.15.2 server/errors.json. */
+const duplicateInProcess = 10_158;
+const wrongLastSequence = [10_071, 10_164];
+
+function hasCode(error: unknown, ...codes: number[]): boolean {
+  return error instanceof JetStreamApiError && codes.includes(error.errorCode);
+}
+
+function expectRevision(revision: number): string {
+  return `Nats-Expected-Last-Subject-Sequence: ${revision}`;
+}
+
+/** See `AckSubject`, which reads the other tokens without allocating. */
+function parseAck(ack: string): Record<'stream' | 'consumer' | 'deliveries' | 'sequence', string> {
+  const tokens = ack.split('.');
+  const [stream = '', consumer = '', deliveries = '', sequence = ''] = tokens.slice(tokens.length === 9 ? 2 : 4);
+  return { stream, consumer, deliveries, sequence };
+}
+
+function toStored(revision: number, record: RetryRecord): StoredRetry {
+  return { revision, record, deliveries: Number(parseAck(record.ack).deliveries) };
+}
+
+/** `undefined` for a record of another version, or anything else that a client has published there. */
+function parseRecord(event: StoredEvent | undefined): StoredRetry | undefined {
+  if (event === undefined) return undefined;
+  try {
+    const record = JSON.parse(Buffer.from(event.message.data ?? '', 'base64').toString()) as Record<string, unknown>;
+    const { v, ack, subject, error, key = '', deadLetterBy = '', sequence, failures, since, retryAt } = record;
+    const isValid =
+      v === 1 &&
+      [ack, subject, error, key, deadLetterBy].every((text) => typeof text === 'string') &&
+      [sequence, failures, since, retryAt].every((count) => typeof count === 'number' && count >= 0 && count < 8e15) &&
+      /^\$JS\.ACK(\.[^\s.*>]+){7,}$/.test(ack as string);
+    return isValid ? toStored(event.message.seq, record as unknown as RetryRecord) : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,84 @@
+import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
+import { Quota } from '../../core/delivery/quota.js';
+import { RetryRecords } from '../../core/delivery/retry-records.js';
+import { SlotLimiter } from '../../core/delivery/slot-limiter.js';
+import type { WaitingStream } from '../../core/driver/waiting-stream.js';
+import { SubscribeFailedError } from '../../core/errors/connection.js';
+import { errorText } from '../../core/errors/describe.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
+import type { ProblemRegistry } from '../../core/problems.js';
+import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { ServerContext } from './handler-subscription.js';
+
+/** Opens the waiting stream of each service that needs one, and builds its handlers' retry records and rates on it. */
+export class WaitingStreams {
+  private readonly streams = new Map<SubscribableHandler, WaitingStream>();
+
+  constructor(
+    private readonly context: ServerContext,
+    private readonly problems: ProblemRegistry,
+  ) {}
+
+  /** `backoffMs` works without the stream, whereas `perKey` and `perSecond` fail the start. */
+  async open(handlers: readonly SubscribableHandler[]): Promise<void> {
+    const { driver, events } = this.context;
+    const byService = new Map<string, SubscribableHandler[]>();
+    for (const handler of handlers.filter((one) => needsStream(one) || one.options.backoffMs !== undefined)) {
+      const service = this.getService(handler);
+      byService.set(service, [...(byService.get(service) ?? []), handler]);
+    }
+    for (const [service, users] of byService) {
+      const stream = driver.getWaitingStream?.(service);
+      if (stream === undefined) return;
+      try {
+        await stream.open();
+        for (const handler of users) this.streams.set(handler, stream);
+      } catch (cause) {
+        if (!(cause instanceof SubscribeFailedError)) throw cause;
+        const reason = `the waiting stream of "${service}" is unusable: ${errorText(cause.cause ?? cause)}`;
+        const needing = users.find(needsStream);
+        const { advice } = (cause.cause as { classification?: { advice?: string } } | undefined)?.classification ?? {};
+        if (needing !== undefined) {
+          const option = needing.options.perKey === undefined ? 'rateLimit.perSecond' : 'perKey';
+          const about = `${option} of ${needing.name}`;
+          throw new SubscribeFailedError(needing.subject, reason, { about, advice, cause });
+        }
+        const effect = 'backoffMs counts every delivery, and "retries list" shows nothing';
+        events.log.warn(`${effect}, since ${reason}${advice === undefined ? '' : `; ${advice}`}`);
+      }
+    }
+  }
+
+  /** The part of a handler's pipeline that depends on the stream. */
+  createSetup(handler: SubscribableHandler): Pick<DeliveryPipelineSetup, 'retryRecords' | 'createKeyRate'> {
+    const { clock, events } = this.context;
+    const { options, name: handlerName } = handler;
+    const stream = this.streams.get(handler);
+    if (stream === undefined || (options.backoffMs ?? options.perKey) === undefined) return {};
+    return {
+      retryRecords: new RetryRecords({ stream, options, handlerName, clock, warn: (text) => events.log.warn(text) }),
+      createKeyRate: (key) => this.createRate(handler, options.perKey?.perSecond, key),
+    };
+  }
+
+  /** Like other limiters, it is skipped in a test harness. */
+  createRate(handler: SubscribableHandler, perSecond: number | undefined, ...key: string[]): Quota | undefined {
+    const { clock, events } = this.context;
+    const stream = this.streams.get(handler);
+    if (stream === undefined || perSecond === undefined || clock.realTime !== undefined) return undefined;
+    const limiter = new SlotLimiter(stream, clock, perSecond, [handler.subject, ...key]);
+    const { problems } = this;
+    return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, log: events.log });
+  }
+
+  private getService({ options, name }: SubscribableHandler): string {
+    const service = options.queueGroup ?? this.context.options.service ?? options.durableName;
+    if (service !== undefined) return service;
+    const expected = 'a queueGroup or a service name next to perSecond, so that instances can share the limit';
+    throw new InvalidOptionError('rateLimit', expected, options.rateLimit, { owner: name });
+  }
+}
+
+function needsStream({ options }: SubscribableHandler): boolean {
+  return options.perKey !== undefined || typeof options.rateLimit === 'object';
+}
