@@ -30,6 +30,7 @@ export const slow = {
     'options-objects',
     'scripts/',
     'secrets',
+    'testing/webhooks-page',
     'testing/stan-test-harness.{clock,jetstream,schedules}',
   ]),
   contract: specs('contract', [
@@ -49,6 +50,7 @@ export const slow = {
     'recurring-events',
     'rejected-events',
     'requests/replies',
+    'retries',
     'service-roles',
     'sources',
     'vendor-versions',

@@ -7,6 +7,7 @@ export type * from './api/events.js';
 export type * from './api/forget.js';
 export type * from './api/options.js';
 export type * from './api/overview.js';
+export type * from './api/retries.js';
 export type * from './api/schedules.js';
 export type * from './api/waiting.js';
 export { StanAdmin } from './stan-admin.js';

@@ -19,6 +19,7 @@ import type {
   PauseRequest,
   ResumeRequest,
 } from './api/overview.js';
+import type { StanAdminRetries } from './api/retries.js';
 import type { StanAdminSchedules } from './api/schedules.js';
 import type { StanAdminDelayed, StanAdminOutbox, StanAdminParked } from './api/waiting.js';
 import { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
@@ -39,6 +40,7 @@ import { Store } from './shared/store.js';
 import { Delayed } from './waiting/delayed.js';
 import { Outbox } from './waiting/outbox.js';
 import { Parked } from './waiting/parked.js';
+import { Retries } from './waiting/retries.js';
 
 /**
  * Inspects and operates a running system. It connects on first use, and again after an outage. Methods reject with
@@ -50,6 +52,7 @@ export class StanAdmin {
   readonly deadLetters: StanAdminDeadLetters;
   readonly outbox: StanAdminOutbox;
   readonly parked: StanAdminParked;
+  readonly retries: StanAdminRetries;
   readonly delayed: StanAdminDelayed;
   readonly schedules: StanAdminSchedules;
   private readonly context: AdminContext;
@@ -65,6 +68,7 @@ export class StanAdmin {
     this.deadLetters = new DeadLetters(context, this.indexes);
     this.outbox = new Outbox(context);
     this.parked = new Parked(context.stores);
+    this.retries = new Retries(context);
     this.delayed = new Delayed(context);
     this.schedules = new Schedules(context, this.indexes);
   }

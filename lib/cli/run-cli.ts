@@ -111,6 +111,11 @@ const commands: readonly CliCommand[] = [
     run: async (argv, io) => (await import('./paused.js')).runPaused(argv, io),
   },
   {
+    name: 'retries',
+    help: 'failed events that wait for a retry: list, retry, dead-letter',
+    run: async (argv, io) => (await import('./retries.js')).runRetries(argv, io),
+  },
+  {
     name: 'schedules',
     help: 'list the @StanCron jobs, or run one now',
     run: async (argv, io) => (await import('./schedules.js')).runSchedules(argv, io),

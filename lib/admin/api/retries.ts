@@ -1,0 +1,59 @@
+import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.js';
+
+/**
+ * The failed events of handlers with `backoffMs` or `perKey`, until they are acked. Needs JetStream. The actions skip an
+ * event that is due within two seconds or overdue, since it may be running. They ignore `limits`, because a repeated call
+ * would also select the events that have failed again.
+ * @publicApi
+ */
+export interface StanAdminRetries {
+  /** By service, and then by the time of the last failure. */
+  list(query?: RetryQuery): Promise<RetryPage>;
+  /** Makes the next attempt due now. If it fails, it uses its step of `backoffMs`. */
+  retry(request: RetryRequest): Promise<ActionResult>;
+  /** Has the service store a dead letter instead of making the next attempt. */
+  deadLetter(request: RetryRequest & { readonly by?: string | undefined }): Promise<ActionResult>;
+}
+
+/**
+ * Selects the waiting events of a service that match all given filters.
+ * @publicApi
+ */
+export interface RetryRequest {
+  readonly service: string;
+  /** A subject or a pattern. */
+  readonly subject?: string | undefined;
+  /** The result of `perKey.key`. */
+  readonly key?: string | undefined;
+  readonly sequences?: readonly number[] | undefined;
+}
+
+/** @publicApi */
+export interface RetryQuery extends Omit<RetryRequest, 'service'>, PageQuery {
+  readonly service?: string | undefined;
+}
+
+/** @publicApi */
+export interface RetryPage extends Page<RetryItem> {
+  readonly unavailable: readonly UnavailableSource[];
+}
+
+/**
+ * An event that waits for its next attempt. Times are ISO 8601, in UTC.
+ * @publicApi
+ */
+export interface RetryItem {
+  readonly service: string;
+  readonly subject: string;
+  readonly sequence: number;
+  readonly key: string | undefined;
+  /** The attempts that it has used. */
+  readonly failures: number;
+  /** The start of its last error. */
+  readonly error: string;
+  /** When it first failed or was deferred. */
+  readonly since: string;
+  readonly retryAt: string;
+  /** Set if it becomes a dead letter at its next delivery. */
+  readonly deadLetterBy?: string | undefined;
+}
