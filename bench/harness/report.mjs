@@ -11,6 +11,8 @@ const units = {
   serverCpuMicros: 'server CPU µs/event',
   p50Ms: 'ms, p50',
   p99Ms: 'ms, p99',
+  maxMs: 'ms, longest',
+  busiestSecond: 'runs, busiest second',
   megabytes: 'MB',
 };
 

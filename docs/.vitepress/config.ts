@@ -22,6 +22,7 @@ const sidebar = [
     '/delayed-events': 'Delayed events',
     '/recurring-events': 'Recurring events (cron)',
     '/rate-limits': 'Rate limits',
+    '/webhooks': 'Sending webhooks',
     '/request-reply': 'Request-reply',
     '/typed-events': 'Typed events',
     '/testing': 'Testing',

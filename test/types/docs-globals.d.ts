@@ -9,6 +9,8 @@ declare global {
   const OrdersModule: Type;
   const TicketsModule: Type;
   const MailModule: Type;
+  const WebhooksModule: Type;
+  const PrismaService: Type;
   const harness: StanTestHarness;
   class Database {
     isDown: boolean;
@@ -49,6 +51,11 @@ declare global {
   }
   class PrismaClient {
     constructor(options: { adapter: unknown });
+    endpoint: {
+      findUniqueOrThrow(args: { where: object }): Promise<{ url: string; isDisabled: boolean }>;
+      update(args: { where: object; data: object }): Promise<unknown>;
+    };
+    $disconnect(): Promise<void>;
     $transaction<T>(work: (tx: Prisma.TransactionClient) => Promise<T>, options?: object): Promise<T>;
   }
   const Sentry: { withIsolationScope<T>(run: () => T): T; captureException(error: unknown): void };
