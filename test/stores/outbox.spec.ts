@@ -82,6 +82,25 @@ describe('the outbox on Postgres', () => {
     expect(await read(outbox)).toEqual([]);
   });
 
+  it.each(['this round', 'another relay'])(
+    'reads nothing behind an event that %s has refused after inspect()',
+    async (refuser) => {
+      const store = createStore();
+      const outbox = await open(store);
+      const events = ['k', 'k', 'other'].map((key, index) => createEvent(String(index), { key }));
+      await store.transaction((tx) => outbox.addMany!(tx, events));
+      const [{ ref }] = await read(outbox);
+      const refuse = (round) => round.refuse([{ ref, error: 'too large', retryAtMs: Date.UTC(2100, 0) }]);
+      const found = await outbox.round(async (round) => {
+        await round.inspect('a', []);
+        await (refuser === 'this round' ? refuse(round) : outbox.round(refuse));
+        return round.read({ limit: 10, maxBytes: 1e6, exceptRefs: [], exceptSubjects: [] });
+      });
+      expect(found.map(({ key }) => key)).toEqual(refuser === 'this round' ? ['other'] : []);
+      expect(await readIds(outbox)).toEqual(['2']);
+    },
+  );
+
   contract('with a library that hides its pool', (t) => {
     it('warns at the start only if the option pool is missing', async () => {
       const { pool } = postgres;

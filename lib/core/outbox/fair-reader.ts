@@ -8,6 +8,9 @@ const restFactor = 4;
 
 const maxSkippedKeys = 1_000;
 
+/** A key is busy with this many events in the window. With fewer, it is done before a look-ahead would pay off. */
+const minBusyEvents = 10;
+
 /**
  * Reads the events of a round, oldest first. A key publishes one event per round trip, so a few busy keys can occupy the whole
  * window. A second read then looks ahead to other keys, which take turns in half a window of their own.
@@ -49,7 +52,7 @@ export class FairReader {
       return { events: oldest, hasBacklog: false };
     }
 
-    const busyKeys = findRepeated([...keys, ...getKeys(oldest)]);
+    const busyKeys = findBusy([...keys, ...getKeys(oldest)]);
     const extra = {
       ...left,
       limit: left.limit + windowSize / 2,
@@ -100,8 +103,8 @@ function getKeys(events: readonly StoredOutboxEvent[]): string[] {
   return events.flatMap(({ key }) => key ?? []);
 }
 
-function findRepeated(keys: readonly string[]): string[] {
-  const [seen, repeated] = [new Set<string>(), new Set<string>()];
-  for (const key of keys) (seen.has(key) ? repeated : seen).add(key);
-  return [...repeated];
+function findBusy(keys: readonly string[]): string[] {
+  const counts = new Map<string, number>();
+  for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1);
+  return [...counts].filter(([, count]) => count >= minBusyEvents).map(([key]) => key);
 }

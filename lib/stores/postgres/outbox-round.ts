@@ -14,6 +14,7 @@ import { getCells, toBuffer } from './rows.js';
 export class PostgresOutboxRound implements OutboxRound {
   private readonly events: string;
   private readonly leases: string;
+  private mayHaveRefused = true;
 
   /** @param schema - quoted */
   constructor(
@@ -31,11 +32,13 @@ export class PostgresOutboxRound implements OutboxRound {
                                      WHERE txid_visible_in_snapshot(id, txid_current_snapshot())), ' ') AS ended,
               CASE WHEN lease.owner = $2 THEN 1 ELSE (${this.findReady()}) END AS ready,
               CASE WHEN lease.owner IS NULL THEN 'free' WHEN lease.owner = $2 THEN 'mine' ELSE 'other' END AS lease,
-              CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms
+              CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms,
+              CAST(EXISTS (${this.findRefused()}) AS int) AS refused
          FROM (SELECT 1) AS one LEFT JOIN ${this.leases} AS lease ON lease.service = $1 AND lease.until > clock_timestamp()`,
       [this.service, owner, toArrayLiteral(transactions.map(String))],
     );
-    const [ended, ready, lease, leftMs] = getCells(row);
+    const [ended, ready, lease, leftMs, refused] = getCells(row);
+    this.mayHaveRefused = Number(refused) !== 0;
     return {
       ended: ended === '' ? [] : String(ended).split(' '),
       hasReadyEvents: ready !== null,
@@ -45,20 +48,22 @@ export class PostgresOutboxRound implements OutboxRound {
   }
 
   async remove(refs: readonly string[]): Promise<void> {
-    await this.query(`DELETE FROM ${this.events} WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(2)}`, [
+    await this.query(`DELETE FROM ${this.events} WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(2, 3)}`, [
       this.service,
       toArrayLiteral(refs),
+      toPositions(refs),
     ]);
   }
 
   async refuse(refusals: readonly OutboxRefusal[]): Promise<void> {
+    this.mayHaveRefused = true;
     const index = `array_position(${arrayParameter(2, 'text')}, ${rowRef})`;
     const column = (name: keyof OutboxRefusal): string => toArrayLiteral(refusals.map((refusal) => refusal[name]));
     await this.query(
       `UPDATE ${this.events} SET refusals = refusals + 1,
               error = (${arrayParameter(3, 'text')})[${index}], due_at = (${arrayParameter(4, 'bigint')})[${index}]
-        WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(2)}`,
-      [this.service, column('ref'), column('error'), column('retryAtMs')],
+        WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(2, 5)}`,
+      [this.service, column('ref'), column('error'), column('retryAtMs'), toPositions(refusals.map(({ ref }) => ref))],
     );
   }
 
@@ -115,14 +120,16 @@ export class PostgresOutboxRound implements OutboxRound {
   async read(query: OutboxQuery): Promise<StoredOutboxEvent[]> {
     const { limit, maxBytes, exceptRefs, exceptSubjects, exceptKeys = [] } = query;
     const hasStalled = exceptSubjects.length > 0;
+    // The plain condition is cheaper. It still has to check, since another relay may have stored a refusal after `inspect()`.
+    const notBlocked = this.mayHaveRefused ? this.skipBehindRefused() : `AND NOT EXISTS (${this.findRefused()})`;
     // The ":" before names keeps Kysely's ParseJSONResultsPlugin from parsing a key such as [1.0].
     const rows = await this.query(
       `SELECT ${rowRef} AS ref, ':' || subject AS subject, ':' || key AS key, headers, payload, ttl_ms, refusals FROM (
          SELECT *, sum(octet_length(payload)) OVER (ORDER BY position) - octet_length(payload) AS bytes_before FROM (
            SELECT * FROM ${this.events} AS event
             WHERE service = $1 AND due_at IS NULL AND (key IS NULL OR key NOT IN (SELECT unnest(${arrayParameter(5, 'text')})))
-              AND (position NOT IN (${selectPositions(2)}) OR ${rowRef} NOT IN (SELECT unnest(${arrayParameter(2, 'text')})))
-              ${this.skipBehindRefused()} ${hasStalled ? this.skipStalled() : ''}
+              AND (position NOT IN (SELECT unnest(${arrayParameter(6, 'bigint')})) OR ${rowRef} NOT IN (SELECT unnest(${arrayParameter(2, 'text')})))
+              ${notBlocked} ${hasStalled ? this.skipStalled() : ''}
             ORDER BY position LIMIT $3) AS batch) AS sized
         WHERE bytes_before < CAST($4 AS bigint) ORDER BY position`,
       [
@@ -131,6 +138,7 @@ export class PostgresOutboxRound implements OutboxRound {
         limit,
         maxBytes,
         toArrayLiteral(exceptKeys),
+        toPositions(exceptRefs),
         ...(hasStalled ? [toArrayLiteral(exceptSubjects)] : []),
       ],
     );
@@ -152,6 +160,10 @@ export class PostgresOutboxRound implements OutboxRound {
     return `SELECT 1 FROM ${this.events} WHERE service = $1 AND due_at IS NULL ORDER BY position LIMIT 1`;
   }
 
+  private findRefused(): string {
+    return `SELECT 1 FROM ${this.events} WHERE service = $1 AND error IS NOT NULL`;
+  }
+
   /**
    * `NOT EXISTS` would become a join, which compares every row with every refused event while the statistics say that there are
    * none. The second condition is an index lookup per row. The first only saves most of those, with an object that is built once.
@@ -166,7 +178,7 @@ export class PostgresOutboxRound implements OutboxRound {
 
   /** Looks keys up in a JSON object that is built once. No index serves a join here, so its plan could be quadratic. */
   private skipStalled(): string {
-    const subjects = arrayParameter(6, 'text');
+    const subjects = arrayParameter(7, 'text');
     return `AND subject <> ALL (${subjects}) AND position <= COALESCE(CAST((
       SELECT jsonb_object_agg(key, first) FROM (
         SELECT key, min(position) AS first FROM ${this.events}
@@ -193,11 +205,12 @@ export const roundSettings = {
  */
 const rowRef = `concat_ws('/', position, added_at, hashtextextended(subject || ' ' || headers, 0))`;
 
-function selectPositions(refsParameter: number): string {
-  return `SELECT CAST(split_part(ref, '/', 1) AS bigint) FROM unnest(${arrayParameter(refsParameter, 'text')}) AS ref`;
+function toPositions(refs: readonly string[]): string {
+  return `{${refs.map((ref) => ref.split('/', 1)[0]).join(',')}}`;
 }
 
-/** The positions are for the index. */
-function hasRefIn(refsParameter: number): string {
-  return `position = ANY (ARRAY(${selectPositions(refsParameter)})) AND ${rowRef} = ANY (${arrayParameter(refsParameter, 'text')})`;
+/** The positions are for the index. `IS TRUE` makes Postgres hash the refs; `= ANY` or a join compares each row with each ref. */
+function hasRefIn(refsParameter: number, positionsParameter: number): string {
+  return `position = ANY (${arrayParameter(positionsParameter, 'bigint')})
+    AND (${rowRef} IN (SELECT unnest(${arrayParameter(refsParameter, 'text')}))) IS TRUE`;
 }
