@@ -32,6 +32,7 @@ const otherSections = {
   'startService()': { StartServiceOptions: '' },
   'jetstream()': { JetStreamOptions: '', JetStreamStreamOptions: 'stream.', JetStreamNamedStreamOptions: 'declare[].' },
   'Event stores': { PostgresEventStoreOptions: '', MongoEventStoreOptions: '' },
+  'fromPg()': { PgAdapterOptions: '' },
   'fromPrisma()': { PrismaTransactionOptions: '' },
   StanBatch: { StanBatchOptions: '' },
   '@StanCron': { StanCronOptions: '' },

@@ -97,7 +97,7 @@ export const weekly: Readonly<Record<string, readonly string[]>> = {
   'contract-jetstream': brokerIndependent,
   // Each ledger kills many processes, so it runs on one of the two servers.
   faults: specs('faults', [
-    '{batches-under-kills,billing-ledger,outbox-ledger}',
+    '{batches-under-kills,billing-ledger,commit-order-ledger,outbox-ledger}',
     'delayed-events-ledger.real',
     'migrate/!(live-move)',
   ]),

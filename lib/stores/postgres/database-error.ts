@@ -25,8 +25,10 @@ export function toDatabaseError(error: unknown, statement: string): DatabaseErro
 /** `in_failed_sql_transaction` */
 export const failedTransaction = '25P02';
 
-/** `serialization_failure` and `deadlock_detected`. Prisma reports both as P2034. */
-const conflictCodes: readonly unknown[] = ['40001', '40P01', 'P2034'];
+export const serializationFailure = '40001';
+
+/** A serialization failure and `deadlock_detected`. Prisma reports both as P2034. */
+const conflictCodes: readonly unknown[] = [serializationFailure, '40P01', 'P2034'];
 
 /** Whether the error is a serialization failure or a deadlock. */
 export function isConflict(error: unknown): boolean {

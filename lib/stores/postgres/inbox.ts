@@ -1,7 +1,8 @@
 import { retentionConsumer } from '../../core/inbox/retention.js';
 import type { InboxRetention } from '../../core/inbox/retention.js';
-import { hasBegun, isPipelined } from './pipelining.js';
+import { findPipeline, hasBegun } from './pipelining.js';
 import { getCells, toPlaceholders } from './rows.js';
+import { nameStatement } from './statement-names.js';
 import type { StoreSql } from './store-sql.js';
 import { transactionId } from './undo-log.js';
 
@@ -17,9 +18,9 @@ export class PostgresInbox<Tx> {
     this.retention.consumers.add(consumer);
     const [recorded] = await this.sql.query(
       tx,
-      `INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
-       ${isPipelined(tx) ? `SELECT $1, $2, $3 WHERE ${hasBegun}` : 'VALUES ($1, $2, $3)'}
-       ON CONFLICT DO NOTHING RETURNING ${transactionId}`,
+      nameStatement(`INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
+       ${findPipeline(tx) === undefined ? 'VALUES ($1, $2, $3)' : `SELECT $1, $2, $3 WHERE ${hasBegun}`}
+       ON CONFLICT DO NOTHING RETURNING ${transactionId}`),
       [consumer, messageId, Math.round(now)],
     );
     if (recorded === undefined) return false;

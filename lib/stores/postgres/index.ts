@@ -13,7 +13,7 @@ export type { KyselyLike, KyselyTransactionLike } from './adapters/kysely.js';
 export { fromMikroOrm } from './adapters/mikro-orm.js';
 export type { MikroOrmLike, MikroOrmManagerLike } from './adapters/mikro-orm.js';
 export { fromPg } from './adapters/pg.js';
-export type { PgClientLike, PgPoolLike } from './adapters/pg.js';
+export type { PgAdapterOptions, PgClientLike, PgPoolLike } from './adapters/pg.js';
 export { fromPrisma } from './adapters/prisma.js';
 export type { PrismaClientLike, PrismaTransactionLike, PrismaTransactionOptions } from './adapters/prisma.js';
 export { fromTransactionHost } from './adapters/transaction-host.js';

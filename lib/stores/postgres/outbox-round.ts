@@ -14,6 +14,7 @@ import { getCells, toBuffer } from './rows.js';
 export class PostgresOutboxRound implements OutboxRound {
   private readonly events: string;
   private readonly leases: string;
+  private readonly refused: string;
   private mayHaveRefused = true;
 
   /** @param schema - quoted */
@@ -24,6 +25,7 @@ export class PostgresOutboxRound implements OutboxRound {
   ) {
     this.events = `${schema}.outbox`;
     this.leases = `${schema}.outbox_relays`;
+    this.refused = `SELECT 1 FROM ${this.events} WHERE service = $1 AND error IS NOT NULL`;
   }
 
   async inspect(owner: string, transactions: readonly unknown[]): Promise<OutboxState> {
@@ -33,7 +35,7 @@ export class PostgresOutboxRound implements OutboxRound {
               CASE WHEN lease.owner = $2 THEN 1 ELSE (${this.findReady()}) END AS ready,
               CASE WHEN lease.owner IS NULL THEN 'free' WHEN lease.owner = $2 THEN 'mine' ELSE 'other' END AS lease,
               CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms,
-              CAST(EXISTS (${this.findRefused()}) AS int) AS refused
+              CAST(EXISTS (${this.refused}) AS int) AS refused
          FROM (SELECT 1) AS one LEFT JOIN ${this.leases} AS lease ON lease.service = $1 AND lease.until > clock_timestamp()`,
       [this.service, owner, toArrayLiteral(transactions.map(String))],
     );
@@ -121,7 +123,7 @@ export class PostgresOutboxRound implements OutboxRound {
     const { limit, maxBytes, exceptRefs, exceptSubjects, exceptKeys = [] } = query;
     const hasStalled = exceptSubjects.length > 0;
     // The plain condition is cheaper. It still has to check, since another relay may have stored a refusal after `inspect()`.
-    const notBlocked = this.mayHaveRefused ? this.skipBehindRefused() : `AND NOT EXISTS (${this.findRefused()})`;
+    const notBlocked = this.mayHaveRefused ? this.skipBehindRefused() : `AND NOT EXISTS (${this.refused})`;
     // The ":" before names keeps Kysely's ParseJSONResultsPlugin from parsing a key such as [1.0].
     const rows = await this.query(
       `SELECT ${rowRef} AS ref, ':' || subject AS subject, ':' || key AS key, headers, payload, ttl_ms, refusals FROM (
@@ -158,10 +160,6 @@ export class PostgresOutboxRound implements OutboxRound {
 
   private findReady(): string {
     return `SELECT 1 FROM ${this.events} WHERE service = $1 AND due_at IS NULL ORDER BY position LIMIT 1`;
-  }
-
-  private findRefused(): string {
-    return `SELECT 1 FROM ${this.events} WHERE service = $1 AND error IS NOT NULL`;
   }
 
   /**

@@ -5,12 +5,19 @@ const keyBucketsSetting = 'nestjs_stan.keys';
 
 const keyBuckets = `CAST(COALESCE(NULLIF(current_setting('${keyBucketsSetting}', true), ''), '0') AS bigint)`;
 
-const toBucket = (key: string): string => `hashtext(${key}) & 63`;
+export const toBucket = (key: string): string => `hashtext(${key}) & 63`;
 
 const toBit = (key: string): string => `(CAST(1 AS bigint) << (${toBucket(key)}))`;
 
 /** The first half of the advisory lock keys for the buckets. */
 const bucketLockClass = 726_673_617;
+
+export const lockBucket = (bucket: string): string => `pg_advisory_xact_lock(${bucketLockClass}, ${bucket})`;
+
+/** A setting, local to the transaction: its further rows are inserted under their locks, so their positions are final. */
+const numberedSetting = 'nestjs_stan.numbered';
+
+export const markAsNumbered = `set_config('${numberedSetting}', 'on', true)`;
 
 /**
  * Idempotent statements that create the outbox.
@@ -64,6 +71,14 @@ export function outboxStatements(schema: string): string[] {
   ].map(locked);
 }
 
+/** Replaces a trigger function that renumbers every row, which is only slower. Changing the trigger would lock the table. */
+export function upgradeStatement(schema: string): string {
+  const source = `SELECT prosrc FROM pg_catalog.pg_proc WHERE oid = to_regproc('${quoted(schema)}.outbox_number')`;
+  return locked(
+    `IF strpos((${source}), '${numberedSetting}') = 0 THEN ${createNumberFunction(quoted(schema))}; END IF`,
+  );
+}
+
 /**
  * Most transactions have one key, and skip the loop. Results are assigned to `ignored`, because PERFORM would run a whole query.
  * Without `enable_seqscan = off`, a plan cached while the table was empty scans all of a backlog at every commit.
@@ -75,12 +90,14 @@ function createNumberFunction(schema: string): string {
       buckets bigint := ${keyBuckets};
       ignored text;
     BEGIN
-      IF buckets = ${toBit('NEW.key')} THEN
-        ignored := pg_advisory_xact_lock(${bucketLockClass}, ${toBucket('NEW.key')});
+      IF current_setting('${numberedSetting}', true) = 'on' THEN
+        RETURN NULL;
+      ELSIF buckets = ${toBit('NEW.key')} THEN
+        ignored := ${lockBucket(toBucket('NEW.key'))};
       ELSIF buckets <> 0 THEN
         FOR b IN 0..63 LOOP
           IF (buckets >> b) & 1 = 1 THEN
-            ignored := pg_advisory_xact_lock(${bucketLockClass}, b);
+            ignored := ${lockBucket('b')};
           END IF;
         END LOOP;
         ignored := set_config('${keyBucketsSetting}', '0', true);

@@ -8,33 +8,36 @@ import type {
 } from '../../core/outbox-store.js';
 import { scanTimeoutMs, startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
-import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import type { BackgroundSql, Query } from './background-sql.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxRound, roundSettings } from './outbox-round.js';
 import { prepareOutboxSchema } from './outbox-schema-check.js';
 import { statsColumns, toStats } from './outbox-stats.js';
-import { isDelayed, isOpen } from './outbox-tables.js';
+import { isDelayed, isOpen, upgradeStatement } from './outbox-tables.js';
+import { findPipeline } from './pipelining.js';
 import type { PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { getCells } from './rows.js';
+import { nameStatement } from './statement-names.js';
+import { eventArrays, eventValues, toEventArrays, toEventRow } from './outbox-writes.js';
 
 /** The outbox of one service in a `PostgresEventStore`. */
 export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
-  private readonly schema: string;
+  readonly schema: string;
   private readonly addStatement: string;
 
-  /** @param onAdded - called with each transaction that has added an event */
+  /** @param onAdded - called with each transaction that has written an event; deferred events call `onCommit` themselves */
   constructor(
     private readonly sql: StanSql<Tx>,
     private readonly background: BackgroundSql<Tx>,
     private readonly options: Required<PostgresEventStoreOptions>,
-    private readonly service: string,
+    readonly service: string,
     private readonly onAdded: (tx: Tx) => void,
+    readonly onCommit: () => void,
   ) {
     this.schema = quoted(options.schema);
     // In the select list, because a function in FROM takes much longer to plan. As text, because Prisma cannot read a record.
-    this.addStatement = `SELECT CAST(${this.schema}.outbox_add($1, $2, $3, $4, $5, decode($6, 'base64'),
-      CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), $10, $11) AS text) AS outcome`;
+    this.addStatement = nameStatement(`SELECT CAST(${this.schema}.outbox_add($1, $2, $3, $4, $5, decode($6, 'base64'),
+      CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), $10, $11) AS text) AS outcome`);
   }
 
   get warning(): string | undefined {
@@ -54,6 +57,10 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     await withStoreTimeout(({ signal }) => this.background.transaction(prepare, { signal, settings }), {
       timeoutMs: startTimeoutMs,
     });
+    const upgrade = (query: Query): Promise<unknown> => query(upgradeStatement(schema), []);
+    // Optional, and the role may not own the function. The next start tries again.
+    if (migrate === 'auto')
+      await withStoreTimeout(({ signal }) => this.background.transaction(upgrade, { signal })).catch(() => undefined);
   }
 
   async prepareInTransaction(tx: Tx, subject: string): Promise<void> {
@@ -73,39 +80,25 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
   }
 
   async add(tx: Tx, event: NewOutboxEvent, queue: OutboxCallQueue = {}): Promise<string | undefined> {
-    const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } = event;
-    const values = [
-      this.service,
-      subject,
-      id,
-      key ?? null,
-      headerText,
-      // pg-native would send a Buffer as text, in which Postgres interprets backslashes.
-      payload.toString('base64'),
-      ttlMs ?? null,
-      addedAtMs,
-      dueAtMs ?? null,
-    ];
-    await this.writeInTransaction(tx, subject, queue, this.addStatement, values);
-    if (dueAtMs !== undefined) return undefined;
+    if (this.defer(tx, [event])) return undefined;
+    await this.writeInTransaction(tx, event.subject, queue, this.addStatement, [this.service, ...toEventRow(event)]);
+    if (event.dueAtMs !== undefined) return undefined;
     this.onAdded(tx);
     return queue.transactionId;
   }
 
   async addMany(tx: Tx, events: readonly NewOutboxEvent[], queue: OutboxCallQueue = {}): Promise<string | undefined> {
-    const columns = eventColumns.map(({ type }, index) => arrayParameter(index + 2, type));
-    const values = eventColumns.map(({ read }) => toArrayLiteral(events.map(read)));
+    if (this.defer(tx, events)) return undefined;
     // `isOpen()` is evaluated once, before any row: the first row would give an id even to a statement outside a transaction.
     await this.writeInTransaction(
       tx,
       events[0]?.subject ?? '',
       queue,
       `WITH open AS MATERIALIZED (SELECT 1 WHERE ${isOpen('$10', '$11')}), added AS MATERIALIZED (
-         SELECT ${this.schema}.outbox_add($1, subject, id, key, headers, decode(payload, 'base64'), ttl_ms, added_at, due_at, NULL, NULL)
-           FROM unnest(${columns.join(', ')}) AS event (subject, id, key, headers, payload, ttl_ms, added_at, due_at)
+         SELECT ${this.schema}.outbox_add(${eventValues}, NULL, NULL) FROM ${eventArrays}
           WHERE EXISTS (SELECT 1 FROM open))
        SELECT CAST(ROW(count(*), (SELECT count(*) FROM added), txid_current()) AS text) AS outcome FROM open`,
-      [this.service, ...values],
+      [this.service, ...toEventArrays(events.map(toEventRow))],
     );
     if (events.every(({ dueAtMs }) => dueAtMs !== undefined)) return undefined;
     this.onAdded(tx);
@@ -149,6 +142,11 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     return toStats(getCells(row), now);
   }
 
+  /** Deferred events would bypass the `query()` of a wrapped adapter, whose pool is not known. */
+  private defer(tx: Tx, events: readonly NewOutboxEvent[]): boolean {
+    return this.background.poolGetter() !== undefined && findPipeline(tx)?.defer(this, events) === true;
+  }
+
   /**
    * Runs a write with the condition `isOpen()`, and returns its row count. A transaction that has not written yet gets its id
    * from the first attempt, and the write is repeated under that id. On a pool, or after a rollback, the id is gone by then.
@@ -187,18 +185,3 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
     }
   }
 }
-
-/** The arrays of `addMany()`, in the order of its statement. */
-const eventColumns: readonly {
-  readonly type: 'bigint' | 'text';
-  readonly read: (event: NewOutboxEvent) => string | number | undefined;
-}[] = [
-  { type: 'text', read: ({ subject }) => subject },
-  { type: 'text', read: ({ id }) => id },
-  { type: 'text', read: ({ key }) => key },
-  { type: 'text', read: ({ headerText }) => headerText },
-  { type: 'text', read: ({ payload }) => payload.toString('base64') },
-  { type: 'bigint', read: ({ ttlMs }) => ttlMs },
-  { type: 'bigint', read: ({ addedAtMs }) => addedAtMs },
-  { type: 'bigint', read: ({ dueAtMs }) => dueAtMs },
-];

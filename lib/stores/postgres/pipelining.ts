@@ -1,54 +1,122 @@
+import type { NewOutboxEvent } from '../../core/outbox-store.js';
 import { toDatabaseError } from './database-error.js';
-import { withScopedClient } from './scoped-client.js';
+import { getStatementText, withScopedClient } from './scoped-client.js';
+import type { Statement } from './undo-log.js';
+import { toEventRow, toWriteStatement } from './outbox-writes.js';
+import type { DeferredEvents } from './outbox-writes.js';
 
 /**
- * Begins a transaction on a pg client, and runs `work` in it. With pg's option `pipeline`, `work` starts before the reply to BEGIN.
- * A statement that follows a failed BEGIN would autocommit, so only one with the condition {@link hasBegun} is sent that early.
+ * A transaction on a pg client with the option `pipeline`. It saves the round trips of BEGIN and of the outbox.
+ *
+ * The work starts before the reply to BEGIN. A statement that follows a failed BEGIN would autocommit, so only one with the
+ * condition {@link hasBegun} is sent that early.
+ * Deferred events are written with the COMMIT, or else just before the next statement, so savepoints and reads work as usual.
  */
-export async function beginTransaction<Client extends PipelineClient, T>(
-  client: Client,
-  pool: unknown,
-  work: (client: Client) => Promise<T>,
-): Promise<T> {
-  if (client.pipeline !== true) {
-    await client.query(begin);
-    return withScopedClient(client, pool, work);
+export class PipelinedTransaction<Client extends PipelineClient = PipelineClient> {
+  private state: 'beginning' | 'holdingBack' | 'begun' = 'beginning';
+  private readonly begun: Promise<void>;
+  /** Statements that are not known to have succeeded. */
+  private unconfirmed = 0;
+  private isDeferring = true;
+  private deferred: DeferredEvents | undefined;
+  private deferredBytes = 0;
+  /** Set once the deferred events have been sent. */
+  private flushed: Promise<unknown> | undefined;
+
+  /** @param toQuery - converts one of the store's statements to the arguments of `query()` */
+  constructor(
+    private readonly client: Client,
+    private readonly toQuery: (...statement: Statement) => unknown[],
+  ) {
+    this.begun = client.query(`${begin}; SET LOCAL ${marker} = 'on'`).then(() => void (this.state = 'begun'));
+    this.begun.catch(() => undefined);
   }
-  let state: 'beginning' | 'holdingBack' | 'begun' = 'beginning';
-  // Two queries, because pg-native pipelines only single statements.
-  const replies = [client.query(begin), client.query(`SET LOCAL ${marker} = 'on'`)];
-  const begun = Promise.all(replies).then(() => void (state = 'begun'));
-  begun.catch(() => undefined);
-  const query = (args: unknown[]): unknown => (client.query as (...args: unknown[]) => unknown)(...args);
-  const send = (...args: unknown[]): unknown => {
-    if (state === 'begun') return query(args);
-    const [statement] = args;
-    if (state === 'beginning' && typeof statement === 'string' && statement.includes(hasBegun))
-      return Promise.all([begun, query(args)]).then(([, result]) => result);
-    state = 'holdingBack';
+
+  run<T>(pool: unknown, work: (client: Client) => Promise<T>): Promise<T> {
+    const run = async (scoped: Client): Promise<T> => {
+      transactions.set(scoped, this);
+      try {
+        return await work(scoped);
+      } catch (error) {
+        // A late statement of the work would otherwise write the events after the rollback.
+        this.deferred = undefined;
+        throw error;
+      } finally {
+        this.isDeferring = false;
+        // Statements that were held back must precede the COMMIT or ROLLBACK.
+        await this.begun.catch((error: unknown) => Promise.reject(toDatabaseError(error, begin)));
+      }
+    };
+    return withScopedClient(this.client, pool, run, (...args) => this.send(args));
+  }
+
+  async commit(): Promise<{ readonly command: string }> {
+    // The work may have caught this error, but was told earlier that its events were stored.
+    if (this.flushed !== undefined) await this.flushed;
+    const last =
+      this.flushed === undefined && this.deferred !== undefined && toWriteStatement(this.deferred, 'atCommit');
+    // The write takes locks, and a deferred foreign key must not wait for a row while they are held.
+    const writes = last === false ? [] : [this.client.query('SET CONSTRAINTS ALL IMMEDIATE'), this.write(last)];
+    this.flushed = Promise.resolve();
+    const committed = this.client.query('COMMIT');
+    // A ROLLBACK must not be pipelined behind the COMMIT, after which a pooler gives the connection to another client.
+    for (const outcome of await Promise.allSettled([...writes, committed]))
+      if (outcome.status === 'rejected') throw outcome.reason;
+    this.deferred?.outbox.onCommit();
+    return committed;
+  }
+
+  /** Keeps events for later, if the work cannot have ended the transaction. Once this has returned false, it always does. */
+  defer(outbox: DeferredEvents['outbox'], events: readonly NewOutboxEvent[]): boolean {
+    for (const { headerText, payload } of events) this.deferredBytes += headerText.length + payload.length;
+    const isOpen = this.state === 'beginning' || this.client.getTransactionStatus?.() === 'T';
+    const isSuited = this.deferredBytes <= maxDeferredBytes && events.every(({ dueAtMs }) => dueAtMs === undefined);
+    this.isDeferring &&= isOpen && this.unconfirmed === 0 && isSuited && outbox === (this.deferred?.outbox ?? outbox);
+    if (this.isDeferring)
+      for (const event of events) (this.deferred ??= { outbox, rows: [] }).rows.push(toEventRow(event));
+    return this.isDeferring;
+  }
+
+  private send(args: unknown[]): unknown {
+    if (this.deferred === undefined || this.flushed !== undefined) return this.query(args);
+    this.isDeferring = false;
+    this.flushed = this.write(toWriteStatement(this.deferred, 'now'));
+    this.flushed.catch(() => undefined);
+    return this.query(args, this.flushed);
+  }
+
+  private write(statement: Statement): Promise<unknown> {
+    return (this.query(this.toQuery(...statement)) as Promise<unknown>).catch((error: unknown) => {
+      throw toDatabaseError(error, statement[0]);
+    });
+  }
+
+  /** @param previous - a statement that this one needs, and whose error replaces its outcome */
+  private query(args: unknown[], previous: unknown = this.state === 'begun' ? undefined : this.begun): unknown {
+    const send = (): unknown => (this.client.query as (...args: unknown[]) => unknown)(...args);
     const callback = args.find((arg) => typeof arg === 'function') as ((error: unknown) => void) | undefined;
-    return begun.then(() => query(args), callback);
-  };
-  const run = async (scoped: Client): Promise<T> => {
-    pipelined.add(scoped);
-    try {
-      return await work(scoped);
-    } finally {
-      // Statements that were held back must precede the COMMIT or ROLLBACK.
-      await begun.catch((error: unknown) => Promise.reject(toDatabaseError(error, begin)));
-    }
-  };
-  return withScopedClient(client, pool, run, send);
+    if (this.state === 'beginning' && !getStatementText(args[0]).includes(hasBegun)) this.state = 'holdingBack';
+    this.unconfirmed += 1;
+    const sent = this.state === 'holdingBack' ? this.begun.then(send, callback) : send();
+    if (!(sent instanceof Promise) || callback !== undefined) return sent;
+    return (previous === undefined ? sent : sent.finally(() => previous)).then((result: unknown) => {
+      if (result !== undefined) this.unconfirmed -= 1;
+      return result;
+    });
+  }
 }
 
-/** Whether a statement in `tx` may use {@link hasBegun}. */
-export function isPipelined(tx: unknown): boolean {
-  return pipelined.has(tx as object);
+/** A statement in a pipelined `tx` may use {@link hasBegun}. */
+export function findPipeline(tx: unknown): PipelinedTransaction | undefined {
+  return transactions.get(tx as object);
 }
 
-const pipelined = new WeakSet<object>();
+const transactions = new WeakMap<object, PipelinedTransaction>();
 
-const begin = 'BEGIN ISOLATION LEVEL READ COMMITTED';
+export const begin = 'BEGIN ISOLATION LEVEL READ COMMITTED';
+
+/** A transaction with more writes its events as they come. */
+const maxDeferredBytes = 2_000_000;
 
 const marker = 'nestjs_stan.begun';
 
@@ -56,6 +124,6 @@ const marker = 'nestjs_stan.begun';
 export const hasBegun = `current_setting('${marker}', true) = 'on'`;
 
 interface PipelineClient {
-  readonly pipeline?: unknown;
-  query(text: string): Promise<unknown>;
+  query(text: string): Promise<{ readonly command: string }>;
+  getTransactionStatus?(): unknown;
 }

@@ -198,9 +198,8 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
   }
 
   override openOutbox(service: string, onCommit: () => void): OutboxStore<Tx> {
-    return new PostgresOutbox(this.sql, this.sql.background, this.options, service, (tx) =>
-      this.commitListeners.add(tx, onCommit),
-    );
+    const onAdded = (tx: Tx): void => this.commitListeners.add(tx, onCommit);
+    return new PostgresOutbox(this.sql, this.sql.background, this.options, service, onAdded, onCommit);
   }
 
   override openAdmin(): StoreAdmin {

@@ -42,8 +42,13 @@ interface Queryable {
 
 /** Libraries send COMMIT and ROLLBACK through the same client. */
 function isEnding(statement: unknown): boolean {
+  return /^(commit|rollback)$/i.test(getStatementText(statement));
+}
+
+/** @param statement - the first argument of pg's `query()` */
+export function getStatementText(statement: unknown): string {
   const text = typeof statement === 'string' ? statement : (statement as { readonly text?: unknown } | undefined)?.text;
-  return typeof text === 'string' && /^(commit|rollback)$/i.test(text);
+  return typeof text === 'string' ? text : '';
 }
 
 function queryOnPool(pool: unknown, args: unknown[]): unknown {

@@ -1,6 +1,7 @@
 import type { Advance, EntityVersion, VersionedEntity } from '../../core/event-store.js';
 import { migrationLock } from './migrations.js';
 import { getCells } from './rows.js';
+import { nameStatement } from './statement-names.js';
 import type { StoreSql } from './store-sql.js';
 import { transactionId } from './undo-log.js';
 import type { Statement } from './undo-log.js';
@@ -12,7 +13,7 @@ export class PostgresVersions<Tx> {
   async advance(tx: Tx, entity: VersionedEntity): Promise<Advance> {
     const { version, first, mode, unknownKey } = entity;
     // RETURNING reads the row after acquiring its lock, so it sees a park that committed in the meantime.
-    const [advanced] = await this.sql.query(tx, this.advanceStatement(entity), toEntityValues(entity));
+    const [advanced] = await this.sql.query(tx, nameStatement(this.advanceStatement(entity)), toEntityValues(entity));
     if (advanced !== undefined) {
       this.sql.undoLog.add(tx, advanced, this.stepBack(entity));
       return Number(getCells(advanced)[0]) > version ? 'nextAndParked' : 'next';

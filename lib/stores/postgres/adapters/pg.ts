@@ -1,16 +1,29 @@
 import { isUnfinished } from '../../../core/errors/delivery.js';
+import { Expect, readOptionGroup } from '../../../core/options/rules.js';
 import { DatabaseError, failedTransaction } from '../database-error.js';
-import { beginTransaction } from '../pipelining.js';
+import { begin, PipelinedTransaction } from '../pipelining.js';
 import { ignoreErrors } from '../pool-guards.js';
 import { releasePgClient, wrapPgPool } from '../pools.js';
+import { withScopedClient } from '../scoped-client.js';
+import { statementNames } from '../statement-names.js';
 import { createAdapter } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
 
 /**
  * Adapter for a pg `Pool`. Handlers get a pool client as their transaction.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
-export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): StanSql<Client> {
+export function fromPg<Client extends PgClientLike>(
+  pool: PgPoolLike<Client>,
+  options: PgAdapterOptions = {},
+): StanSql<Client> {
+  const { prepare } = readOptionGroup(PgAdapterOptions, options, { owner: 'fromPg()' });
+  const toQuery = (text: string, values: readonly unknown[]): Parameters<PgClientLike['query']> => {
+    const name = prepare === true ? statementNames.get(text) : undefined;
+    // pg also takes a query config in place of the text.
+    return [name === undefined ? text : ({ name, text } as unknown as string), [...values]];
+  };
   ignoreErrors(pool);
   const transaction = async <T>(work: (client: Client) => Promise<T>): Promise<T> => {
     const client = await pool.connect();
@@ -19,8 +32,10 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
     // Without a listener, the process would crash if Postgres closed the connection between two statements.
     client.on?.('error', markBroken);
     try {
-      const result = await beginTransaction(client, pool, work);
-      const { command } = await client.query('COMMIT');
+      const pipeline = Reflect.get(client, 'pipeline') === true ? new PipelinedTransaction(client, toQuery) : undefined;
+      if (pipeline === undefined) await client.query(begin);
+      const result = await (pipeline?.run(pool, work) ?? withScopedClient(client, pool, work));
+      const { command } = await (pipeline?.commit() ?? client.query('COMMIT'));
       if (command !== 'COMMIT')
         throw new DatabaseError('a statement of the transaction failed, so Postgres rolled it back', failedTransaction);
       return result;
@@ -41,8 +56,19 @@ export function fromPg<Client extends PgClientLike>(pool: PgPoolLike<Client>): S
   };
   return createAdapter(() => wrapPgPool(pool), {
     transaction,
-    query: async (client, text, values) => (await client.query(text, [...values])).rows,
+    query: async (client, text, values) => (await client.query(...toQuery(text, values))).rows,
   });
+}
+
+/** @publicApi */
+export class PgAdapterOptions {
+  /**
+   * Makes the store's own statements for each event prepared statements, which Postgres parses once per connection.
+   * Limits: PgBouncer in transaction mode supports them only from 1.21 on, with `max_prepared_statements`.
+   * @defaultValue false
+   */
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly prepare?: boolean = false;
 }
 
 /** @publicApi */

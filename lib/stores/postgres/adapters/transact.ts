@@ -10,18 +10,20 @@ import type { StanSql } from './adapter.js';
  *
  * If the handler is given up, the library's callback lasts until the connection is closed or the handler has ended, even after
  * this has rejected: a statement that the handler queued behind the library's ROLLBACK would autocommit.
+ * @param check - runs any statement, which fails in an aborted transaction
  */
 export function transact<Tx, T>(
   begin: (steps: (tx: Tx) => Promise<T>) => Promise<T>,
   work: (tx: Tx) => Promise<T>,
   query: StanSql<Tx>['query'],
+  check = (tx: Tx): Promise<unknown> => query(tx, 'SELECT 1 AS sound', []),
 ): Promise<T> {
   return new Promise<T>((resolve, reject: (error: unknown) => void) => {
     let failure: { readonly error: unknown } | undefined;
     const steps = async (tx: Tx): Promise<T> => {
       try {
         const result = await work(tx);
-        await query(tx, 'SELECT 1 AS sound', []);
+        await check(tx);
         return result;
       } catch (error) {
         failure = { error };

@@ -1,3 +1,4 @@
+import { DatabaseError, serializationFailure } from '../database-error.js';
 import { guardPgPool } from '../pool-guards.js';
 import { wrapPgPool } from '../pools.js';
 import { createAdapter } from './adapter.js';
@@ -13,16 +14,31 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
 ): StanSql<Manager> {
   const query = async (manager: Manager, text: string, values: readonly unknown[]) =>
     toTypeOrmRows(await manager.query(text, [...values]));
+  const source = dataSource as unknown as Pick<StanSql<Manager>, 'transaction'> & {
+    options?: { isolationLevel?: unknown };
+  };
   // The pool exists only after the data source has been initialized.
   const getPool = () => {
     const pool = (dataSource as { readonly driver?: { readonly master?: unknown } }).driver?.master;
     guardPgPool(pool);
     return wrapPgPool(pool);
   };
-  return createAdapter(getPool, {
-    transaction: (work) => transact((steps) => dataSource.transaction('READ COMMITTED', steps), work, query),
-    query,
-  });
+  // TypeORM sets the isolation level with a statement of its own. That is left out while every connection has it as its default.
+  let isDefault: boolean | undefined;
+  const transaction: StanSql<Manager>['transaction'] = (work) => {
+    const usesDefault = isDefault === true && getPool() !== undefined && source.options?.isolationLevel === undefined;
+    const begin: typeof source.transaction = (steps) =>
+      usesDefault ? source.transaction(steps) : dataSource.transaction('READ COMMITTED', steps);
+    return transact(begin, work, query, async (manager) => {
+      const [row] = await query(manager, 'SHOW default_transaction_isolation', []);
+      if (row?.['default_transaction_isolation'] === 'read committed') return void (isDefault ??= true);
+      isDefault = false;
+      // As a conflict, an event's transaction is repeated at once.
+      if (usesDefault)
+        throw new DatabaseError('default_transaction_isolation has changed; try again', serializationFailure);
+    });
+  };
+  return createAdapter(getPool, { transaction, query });
 }
 
 /** TypeORM returns `[rows, count]` for UPDATE and DELETE. */

@@ -1,0 +1,10 @@
+import { createHash } from 'node:crypto';
+
+/** By text, the names for the option `prepare`. They are hashes, so behind a pooler a name cannot stand for another statement. */
+export const statementNames = new Map<string, string>();
+
+/** Names a statement that runs for every event, and returns its text. */
+export function nameStatement(text: string): string {
+  if (!statementNames.has(text)) statementNames.set(text, createHash('sha256').update(text).digest('base64url'));
+  return text;
+}

@@ -1,0 +1,276 @@
+import pg from 'pg';
+import { describe, expect, it } from 'vitest';
+import { PostgresEventStore, fromPg, fromTypeOrm } from '../../lib/stores/postgres/index.js';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { createLibraries } from '../support/postgres/adapters.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { eventually, latch } from '../support/wait.js';
+
+const postgres = usePostgres();
+
+const createEvent = (id: string, over = {}) => ({
+  ...{ id, subject: 'orders', key: 'k', headerText: `stan-headers/1?id=${id}`, payload: Buffer.from([0, 92, 255]) },
+  ...{ ttlMs: undefined, addedAtMs: 1, dueAtMs: undefined, ...over },
+});
+
+describe.each([false, true])('the outbox on a pipelined pg client, with prepare: %s', (prepare) => {
+  it.each([1, 3])('writes %i events once, in the round trip of the COMMIT, and wakes the relay', async (count) => {
+    const { sql, outbox, sent, readRows, commits } = await open({ prepare });
+    const events = [createEvent('a', { ttlMs: 5 }), createEvent('b', { key: undefined }), createEvent('c')];
+    await sql.transaction(async (tx) => {
+      await tx.query('SELECT 1');
+      for (const event of events.slice(0, count)) {
+        await outbox.add(tx, event);
+        event.payload.fill(1);
+      }
+      expect(sent).toEqual(['BEGIN', 'SELECT']);
+    });
+    expect([sent, commits.count]).toEqual([['BEGIN', 'SELECT', 'SET', '+INSERT', '+COMMIT'], 1]);
+    const payload = Buffer.from([0, 92, 255]);
+    expect(await readRows()).toMatchObject(
+      [
+        { position: '1', id: 'a', key: 'k', ttl_ms: '5', due_at: null, payload },
+        { position: '2', id: 'b', key: null, ttl_ms: null, payload },
+        { position: '3', id: 'c', key: 'k', headers: 'stan-headers/1?id=c', added_at: '1' },
+      ].slice(0, count),
+    );
+  });
+
+  it('keeps the order of the calls across savepoints and delayed events', async () => {
+    const { store, outbox, readIds } = await open({ prepare });
+    await store.transaction(async (tx) => {
+      await outbox.add(tx, createEvent('before'));
+      await tx.query('SAVEPOINT s');
+      await outbox.add(tx, createEvent('rolled-back'));
+      await tx.query('ROLLBACK TO s');
+      await outbox.add(tx, createEvent('after'));
+    });
+    await store.transaction(async (tx) => {
+      await tx.query('SAVEPOINT s');
+      await outbox.add(tx, createEvent('rolled-back'));
+      await tx.query('ROLLBACK TO s');
+    });
+    await store.transaction(async (tx) => {
+      await outbox.add(tx, createEvent('delayed', { key: undefined, dueAtMs: 5 }));
+      expect(await outbox.cancel(tx, 'orders', 'delayed')).toBe(true);
+    });
+    expect(await readIds()).toEqual(['before', 'after']);
+  });
+
+  it.each(['at the commit', 'before a statement', 'before a COMMIT whose error the handler ignores'])(
+    'commits nothing if the insert fails %s, and does not report the payload',
+    async (when) => {
+      const { store, outbox, schema, readIds, commits } = await open({ prepare });
+      await postgres.pool.query(`ALTER TABLE ${schema}.outbox ADD CHECK (id <> 'secret')`);
+      const error = await store
+        .transaction(async (tx) => {
+          await store.recordInbox(tx, 'orders', '1', 0);
+          await outbox.add(tx, createEvent('secret'));
+          if (when === 'before a statement') await tx.query('SELECT 1');
+          if (when.includes('COMMIT')) await tx.query('COMMIT').catch(() => undefined);
+        })
+        .catch((thrown: unknown) => thrown);
+      expect([error.code, commits.count]).toEqual(['23514', 0]);
+      expect(JSON.stringify(error)).not.toContain('secret');
+      await store.transaction(async (tx) => {
+        expect(await store.recordInbox(tx, 'orders', '1', 0)).toBe(true);
+        await outbox.add(tx, createEvent('next'));
+      });
+      expect(await readIds()).toEqual(['next']);
+    },
+  );
+});
+
+describe('the outbox on a pipelined pg client', () => {
+  it('writes nothing if the work fails, even if it sends a ROLLBACK later', async () => {
+    const { store, outbox, readIds } = await open();
+    let ended;
+    const failing = store.transaction((tx) =>
+      outbox.add((ended = tx), createEvent('1')).then(() => Promise.reject(new RangeError())),
+    );
+    await expect(failing).rejects.toThrow(RangeError);
+    await ended.query('ROLLBACK');
+    expect(await readIds()).toEqual([]);
+  });
+
+  it.each([
+    ['has awaited', (tx) => tx.query('ROLLBACK')],
+    ['has not awaited', (tx) => void tx.query('ROLLBACK')],
+    ['has sent with a callback', (tx) => void tx.query('ROLLBACK', () => undefined)],
+  ])('rejects add() after a ROLLBACK that the work %s', async (_, rollBack) => {
+    const { store, outbox, readIds } = await open();
+    await store.transaction(async (tx) => {
+      await tx.query('SELECT 1');
+      await rollBack(tx);
+      await expect(outbox.add(tx, createEvent('1'))).rejects.toMatchObject({ code: 'STAN_NO_TRANSACTION' });
+    });
+    expect(await readIds()).toEqual([]);
+  });
+
+  it("rejects add() after the work has returned, even during the connection's next transaction", async () => {
+    const { store, outbox, readIds } = await open();
+    const [ended] = await store.transaction(async (tx) => [tx]);
+    const [late] = await store.transaction(async (tx) => {
+      await tx.query('SELECT 1');
+      return [outbox.add(ended, createEvent('1')).catch((error: unknown) => error)];
+    });
+    expect(await late).toMatchObject({ code: 'STAN_NO_TRANSACTION' });
+    expect(await readIds()).toEqual([]);
+  });
+
+  it('does not keep more than 2 MB of events in memory', async () => {
+    const { store, outbox, readIds, sent } = await open();
+    await store.transaction(async (tx) => {
+      for (const id of ['1', '2', '3']) await outbox.add(tx, createEvent(id, { payload: Buffer.alloc(900_000) }));
+      expect(sent).toContain('SELECT');
+    });
+    expect(await readIds()).toEqual(['1', '2', '3']);
+  });
+
+  it.each([[['k']], [['a', 'k', 'b']]])(
+    'takes positions for %j only after the previous commit of a key',
+    async (keys) => {
+      const { store, outbox, readIds } = await open();
+      const first = await connect();
+      await first.query('BEGIN');
+      await outbox.add(first, createEvent('first'));
+      // Runs the trigger now, as if the commit then took long.
+      await first.query('SET CONSTRAINTS ALL IMMEDIATE');
+      const events = keys.map((key) => createEvent(key, { key }));
+      const second = store.transaction((tx) => outbox.addMany!(tx, events));
+      await untilBlocked();
+      await outbox.add(first, createEvent('also-first'));
+      await first.query('COMMIT');
+      await second;
+      expect(await readIds()).toEqual(['first', 'also-first', ...keys]);
+    },
+  );
+
+  it('locks the buckets of several keys in ascending order', async () => {
+    const { store, outbox } = await open();
+    const holder = await connect();
+    await holder.query('BEGIN; SELECT pg_advisory_xact_lock(726673617, 32)');
+    const events = Array.from({ length: 1_000 }, (_, n) => createEvent(String(n), { key: `k${n}` }));
+    const committed = store.transaction((tx) => outbox.addMany!(tx, events));
+    await untilBlocked();
+    const held = `SELECT count(*), max(objid) FROM pg_locks WHERE classid = 726673617 AND granted AND pid <> pg_backend_pid()`;
+    expect((await holder.query(held)).rows).toEqual([{ count: '32', max: 31 }]);
+    await holder.query('COMMIT');
+    await committed;
+  });
+
+  it('checks a deferred foreign key before it locks a key', async () => {
+    const { store, outbox, schema, readIds } = await open();
+    await postgres.pool
+      .query(`CREATE TABLE ${schema}.parent (id int PRIMARY KEY); INSERT INTO ${schema}.parent VALUES (1);
+      CREATE TABLE ${schema}.child (id int CONSTRAINT has_parent REFERENCES ${schema}.parent DEFERRABLE INITIALLY DEFERRED)`);
+    const addChild = (id: number) =>
+      store.transaction(async (tx) => {
+        await tx.query(`INSERT INTO ${schema}.child VALUES (${id})`);
+        await outbox.add(tx, createEvent('child'));
+      });
+    const holder = await connect();
+    await holder.query(`BEGIN; SELECT FROM ${schema}.parent FOR UPDATE`);
+    await outbox.add(holder, createEvent('parent'));
+    const added = addChild(1);
+    await untilBlocked();
+    await holder.query('COMMIT');
+    await added;
+    await expect(addChild(2)).rejects.toMatchObject({ code: '23503', constraint: 'has_parent' });
+    expect(await readIds()).toEqual(['parent', 'child']);
+  });
+
+  it("works with the trigger of an earlier release, which migrate: 'auto' replaces while a transaction is open", async () => {
+    const { store, outbox, schema, readRows } = await open();
+    const [{ source }] = (
+      await postgres.pool.query(`SELECT pg_get_functiondef('${schema}.outbox_number'::regproc) AS source`)
+    ).rows;
+    await postgres.pool.query(source.replace('nestjs_stan.numbered', 'nestjs_stan.unknown'));
+    await store.transaction((tx) => outbox.addMany!(tx, [createEvent('a'), createEvent('b')]));
+    const [added, finish] = [latch(), latch()];
+    const slow = fromPg(postgres.pool).transaction(async (tx) => {
+      await outbox.add(tx, createEvent('slow'));
+      added.open();
+      await finish.promise;
+    });
+    await added.promise;
+    await outbox.prepare();
+    await store.transaction((tx) => outbox.add(tx, createEvent('c')));
+    finish.open();
+    await slow;
+    expect((await readRows()).map(({ id, position }) => `${id} ${position}`)).toEqual(['a 3', 'b 4', 'c 6', 'slow 7']);
+  });
+});
+
+describe('the option prepare of fromPg()', () => {
+  it.each([
+    [true, 2],
+    [undefined, 0],
+  ])("as %s, prepares %i of the store's statements and none of the handler's", async (prepare, count) => {
+    const { store, outbox, pool } = await open({ prepare });
+    for (const id of ['1', '2'])
+      await store.transaction(async (tx) => {
+        await store.recordInbox(tx, 'orders', id, 0);
+        await tx.query('SELECT $1::int', [1]);
+        await outbox.add(tx, createEvent(id));
+      });
+    expect((await pool.query('TABLE pg_prepared_statements')).rowCount).toBe(count);
+  });
+
+  it('rejects anything but a boolean', () => {
+    expect(() => fromPg(postgres.pool, { prepare: 'yes' })).toThrow(/prepare.*true or false/);
+  });
+});
+
+describe('fromTypeOrm()', () => {
+  it('sets the isolation level only if it is not the default, and commits at no other level', async () => {
+    const dataSource = await createLibraries(cleanUpAfterTest).createDataSource(postgres.url, { max: 1 });
+    const statements: string[] = [];
+    dataSource.subscribers.push({ beforeQuery: ({ query }) => void statements.push(query.split(' ')[0]) });
+    const store = new PostgresEventStore(fromTypeOrm(dataSource));
+    const readLevel = () =>
+      store.transaction((tx) => tx.query(`SELECT current_setting('transaction_isolation') AS level`));
+    await readLevel();
+    statements.length = 0;
+    expect(await readLevel()).toEqual([{ level: 'read committed' }]);
+    expect(statements).toEqual(['START', 'SELECT', 'SHOW', 'COMMIT']);
+    await dataSource.query(`SET default_transaction_isolation = 'serializable'`);
+    expect(store.isConflict(await readLevel().catch((error: unknown) => error))).toBe(true);
+    expect(await readLevel()).toEqual([{ level: 'read committed' }]);
+  });
+});
+
+/** An outbox on a pool of one connection. `sent` has the first word of each statement, with "+" if it was pipelined. */
+async function open(options = {}) {
+  const schema = postgres.schema();
+  const pool = new pg.Pool({ connectionString: postgres.url, max: 1, pipeline: true });
+  cleanUpAfterTest(() => pool.end());
+  const sent: string[] = [];
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client);
+    client.query = (statement, ...rest) => {
+      sent.push((client.readyForQuery ? '' : '+') + (statement.text ?? statement).split(' ')[0]);
+      return query(statement, ...rest);
+    };
+  });
+  const sql = fromPg<pg.PoolClient>(pool, options);
+  const store = new PostgresEventStore(sql, { schema });
+  const commits = { count: 0 };
+  const outbox = store.openOutbox('orders', () => (commits.count += 1));
+  await store.prepare();
+  await outbox.prepare();
+  sent.length = 0;
+  const readRows = async () => (await postgres.pool.query(`SELECT * FROM ${schema}.outbox ORDER BY position`)).rows;
+  const readIds = async () => (await readRows()).map(({ id }) => id);
+  return { pool, sql, store, outbox, schema, sent, commits, readRows, readIds };
+}
+
+async function connect() {
+  const client = await postgres.pool.connect();
+  cleanUpAfterTest(() => client.release(true));
+  return client;
+}
+
+function untilBlocked() {
+  return eventually(async () => (await postgres.pool.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount! > 0);
+}
