@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
 import { formatChart } from './harness/chart.mjs';
+import { updateReadme } from './harness/readme.mjs';
 import { describeMachine, formatProfile, formatTables, formatVerdicts, updatePage } from './harness/report.mjs';
 import { defaultMinutes, defaultSeconds, runCase } from './harness/run-case.mjs';
 
@@ -18,7 +19,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json
-  --write       replace the tables and the chart in docs/benchmarks.md`;
+  --write       replace the tables and the chart in docs/benchmarks.md, and the table in README.md`;
 
 try {
   await main();
@@ -42,7 +43,10 @@ async function main() {
   const tables = await formatTables(results, machine);
   console.log(`\n${tables}\n${formatVerdicts(results).join('\n')}`);
   console.log(`\n${(performance.now() / 1_000).toFixed(0)} s in total`);
-  if (options.write) updatePage(tables, formatChart(results));
+  if (options.write) {
+    updatePage(tables, formatChart(results));
+    await updateReadme(results);
+  }
   if (results.some(({ errors }) => errors.length > 0)) process.exitCode = 1;
 }
 

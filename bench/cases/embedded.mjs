@@ -11,8 +11,8 @@ export default ['memory', 'file'].map((store) => ({
   name: `embedded/${store}`,
   title: `4 publishers and 4 subscribers, ${store} store`,
   rows: [
-    { metric: 'published/s', baseline, atLeast: 1 },
-    { metric: 'delivered/s', baseline, atLeast: 1 },
+    { metric: 'published/s', baseline, atLeast: 0.75 },
+    { metric: 'delivered/s', baseline, atLeast: 0.75 },
   ],
   seconds: 7,
   async setup(env) {

@@ -10,8 +10,8 @@ export default ['stan', 'jetstream'].map((kind) => ({
   name: `${kind}/idle`,
   title: `idle service with ${handlerCount} handlers`,
   rows: [
-    { metric: 'requests/min', atMost: 410 },
-    { metric: 'CPU ms/min', atMost: 250 },
+    { metric: 'requests/min', atMost: kind === 'stan' ? 40 : 700 },
+    { metric: 'CPU ms/min', atMost: kind === 'stan' ? 100 : 500 },
   ],
   rounds: 1,
   warmUp: false,

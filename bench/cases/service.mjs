@@ -5,34 +5,22 @@ import { own } from '../harness/run-case.mjs';
 const handWritten = 'hand-written service';
 const small = 'a tenth of the backlog';
 
+const fiveRounds = { rounds: 5, timeoutSeconds: 200 };
+
 const customers = Array.from({ length: 500 }, () => randomUUID());
 const createOrder = (index) => ({ id: `order-${index}`, index, customer: customers[index % 500], price: 20 });
 
 export default [
   ...['stan', 'jetstream'].flatMap((kind) => [
-    {
-      name: `${kind}/service/backlog`,
-      title: 'whole service with `inbox` and outbox',
-      rows: [
-        { metric: 'perSecond', baseline: handWritten, atLeast: 1 },
-        { metric: 'cpuMicros', baseline: handWritten },
-        { metric: 'p99Ms', atMost: 250 },
-        { metric: 'p99Ms', baseline: handWritten },
-      ],
-      seconds: 55,
-      rounds: 2,
-      warmUp: false,
-      timeoutSeconds: 200,
-      setup: run(kind, { [own]: ['inbox', 10_000], [handWritten]: ['handWritten', 10_000] }),
-    },
+    compare(kind, 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 1 }),
+    compare(kind, 'remote/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 1.3 }),
     {
       name: `${kind}/service/batch`,
-      title: 'whole service with `StanBatch` and outbox',
-      rows: [{ metric: 'perSecond', baseline: handWritten, atLeast: 10 }],
-      seconds: 25,
-      rounds: 2,
-      warmUp: false,
-      setup: run(kind, { [own]: ['batch', 20_000], [handWritten]: ['handWritten', 5_000] }),
+      title: 'whole service with `StanBatch`, `pg` in the fast set-up',
+      rows: [{ metric: 'perSecond', baseline: handWritten, atLeast: 6 }],
+      seconds: 45,
+      ...fiveRounds,
+      setup: run(kind, { [own]: ['batch', 'pipelined pg', 16_000], [handWritten]: ['handWritten', 'pg', 3_000] }),
     },
     {
       name: `${kind}/service/large-backlog`,
@@ -45,30 +33,63 @@ export default [
       warmUp: false,
       timeoutSeconds: 400,
       onlyByName: true,
-      setup: run(kind, { [own]: ['inbox', 100_000], [small]: ['inbox', 10_000] }, { samplesMemory: true }),
+      setup: run(kind, { [own]: ['inbox', 'pg', 100_000], [small]: ['inbox', 'pg', 10_000] }, { samplesMemory: true }),
     },
   ]),
+  // These differ in their use of the database, so one broker is enough.
+  compare('jetstream', 'loopback/pg-default', '`pg` with default options', { library: 'pg' }),
+  compare('jetstream', 'remote/pg-default', '`pg` with default options', { library: 'pg' }),
+  compare('jetstream', 'remote/typeorm', 'TypeORM', { library: 'TypeORM', atLeast: 0.85 }),
 ];
 
-/** `contestants` has the implementation and the backlog of each. Each has two processes: the service and its consumer. */
-function run(kind, contestants, options = {}) {
+/** A handler with `inbox` and the outbox, against the same by hand. The baseline has the library's default options. */
+function compare(kind, name, description, { library, atLeast }) {
+  const isRemote = name.startsWith('remote/');
+  const contestants = {
+    [own]: ['inbox', library, 3_000],
+    [handWritten]: ['handWritten', library === 'TypeORM' ? library : 'pg', 3_000],
+  };
+  return {
+    name: `${kind}/service/${name}`,
+    title: `whole service, ${description}, ${isRemote ? 'database 1 ms away' : 'on loopback'}`,
+    rows: [
+      { metric: 'perSecond', baseline: handWritten, atLeast },
+      ...['cpuMicros', 'databaseCpuMicros', ...(isRemote ? ['roundTrips'] : [])].map((metric) => {
+        return { metric, baseline: handWritten };
+      }),
+      { metric: 'p99Ms', atMost: 130 },
+    ],
+    seconds: isRemote ? 60 : 45,
+    ...fiveRounds,
+    setup: run(kind, contestants, { isRemote }),
+  };
+}
+
+/**
+ * `contestants` has the implementation, the database library and the number of measured events of each. Each has two
+ * processes: the service and its consumer.
+ */
+function run(kind, contestants, { isRemote = false, samplesMemory = false } = {}) {
   return async (env) => {
-    const [broker, database] = await Promise.all([env.broker(kind), env.postgres()]);
+    const [broker, postgres] = await Promise.all([env.broker(kind), env.postgres()]);
+    const proxy = isRemote ? await env.delayProxy(postgres.url) : undefined;
+    const database = { ...postgres, url: proxy?.url ?? postgres.url };
     const backlogs = new Map();
-    const drain = async (contestant, implementation, size) => {
-      const count = env.count(size);
+    return async (contestant) => {
+      const [implementation, library, size] = contestants[contestant];
+      const warmCount = env.count(implementation === 'batch' ? 2_000 : 600);
+      const count = warmCount + env.count(size);
       if (!backlogs.has(count)) backlogs.set(count, await broker.fill(count, createOrder));
-      const [input, output] = [backlogs.get(count), await broker.createSubject()];
-      const args = { implementation, broker: broker.address, database, input, output, count, ...options };
-      const call = (process, operation) => env.call(`${contestant} ${process}`, 'service', operation, args);
+      const subjects = { input: backlogs.get(count), output: await broker.createSubject() };
+      const args = { implementation, library, broker: broker.address, database, count, warmCount, samplesMemory };
+      const call = (process, operation) =>
+        env.call(`${contestant} ${process}`, 'service', operation, { ...args, ...subjects });
       await call('consumer', 'startConsumer');
+      const roundTripsBefore = await proxy?.countRoundTrips();
       const [result, { lastAtMs, p99Ms }] = await Promise.all([call('service', 'serve'), call('consumer', 'consume')]);
+      const roundTrips = ((await proxy?.countRoundTrips()) - roundTripsBefore) / count;
       await call('service', 'close');
-      return { ...result, p99Ms, perSecond: (count * 1_000) / (lastAtMs - result.firstAtMs) };
+      return { ...result, p99Ms, roundTrips, perSecond: ((count - warmCount) * 1_000) / (lastAtMs - result.firstAtMs) };
     };
-    // A short warm-up, since a whole round takes long.
-    for (const [contestant, [implementation]] of Object.entries(contestants))
-      await drain(contestant, implementation, implementation === 'batch' ? 10_000 : 2_000);
-    return (contestant) => drain(contestant, ...contestants[contestant]);
   };
 }

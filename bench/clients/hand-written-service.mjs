@@ -1,4 +1,4 @@
-// The services of workers/service.mjs, written with the raw client and pg: no Nest, retries, timeouts or health checks.
+// The services of workers/service.mjs, written with the raw client, and pg or TypeORM: no Nest, retries, timeouts or health checks.
 import { once } from 'node:events';
 import { promisify } from 'node:util';
 
@@ -13,7 +13,8 @@ import { PollingOutbox } from './polling-outbox.mjs';
 /** The default of this package. */
 const maxInFlight = 64;
 
-export async function startOrders({ broker, input, output, pool, accept }) {
+export async function startOrders({ broker, input, output, db, accept }) {
+  const { pool, transaction, query } = db;
   const publisher = await connectPublisher(broker);
   const outbox = new PollingOutbox(pool, publisher);
   await outbox.createTable();
@@ -21,22 +22,14 @@ export async function startOrders({ broker, input, output, pool, accept }) {
   await pool.query(`
     CREATE TABLE inbox (consumer text, message_id text, handled_at bigint NOT NULL, PRIMARY KEY (consumer, message_id));
     CREATE INDEX ON inbox (handled_at)`);
-  const transaction = async (work) => {
-    const client = await pool.connect();
-    await client.query('BEGIN');
-    const result = await work(client);
-    await client.query('COMMIT');
-    client.release();
-    return result;
-  };
-  outbox.start(transaction);
+  outbox.start((work) => transaction((tx) => work({ query: async (...args) => ({ rows: await query(tx, ...args) }) })));
 
   const group = uniqueName();
   const handle = async (order, ack) => {
     await transaction(async (tx) => {
-      const record = 'INSERT INTO inbox VALUES ($1, $2, $3) ON CONFLICT DO NOTHING';
-      if ((await tx.query(record, [group, order.id, Date.now()])).rowCount === 0) return;
-      await tx.query('INSERT INTO orders VALUES ($1, $2, $3)', [order.id, order.customer, order.price]);
+      const record = 'INSERT INTO inbox VALUES ($1, $2, $3) ON CONFLICT DO NOTHING RETURNING 1';
+      if ((await query(tx, record, [group, order.id, Date.now()])).length === 0) return;
+      await db.insertOrder(tx, order);
       await outbox.add(tx, output, accept(order), { key: order.customer });
     });
     ack();

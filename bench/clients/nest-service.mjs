@@ -1,20 +1,20 @@
-// The services of workers/service.mjs, written as the manual shows and with default options.
+// The services of workers/service.mjs, written as the manual shows.
 import { Controller, Inject, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { StanBatch, StanEventPattern, StanModule, StanOutbox, startService } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
-import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
+import { fromPg, fromTypeOrm, PostgresEventStore } from 'nestjs-stan/postgres';
 
 import { uniqueName } from '../harness/meter.mjs';
 
 const inbox = { id: ({ id }) => id };
 
-export function startOrders({ broker, input, output, pool, schema, accept, isBatched }) {
+export function startOrders({ broker, input, output, db, library, schema, accept, isBatched }) {
   class OrderListener {
     async handle(order, context) {
       const tx = context.getTransaction();
-      await tx.query('INSERT INTO orders VALUES ($1, $2, $3)', [order.id, order.customer, order.price]);
+      await db.insertOrder(tx, order);
       await this.outbox.add(tx, output, accept(order), { key: order.customer });
     }
   }
@@ -40,7 +40,9 @@ export function startOrders({ broker, input, output, pool, schema, accept, isBat
 
   const [Listener, options] = isBatched ? [BatchListener, { maxInFlight: 400 }] : [OrderListener, { inbox }];
   Inject(StanOutbox)(Listener.prototype, 'outbox');
-  const store = new PostgresEventStore(fromPg(pool), { schema });
+  const sql =
+    library === 'TypeORM' ? fromTypeOrm(db.dataSource) : fromPg(db.pool, { prepare: library === 'pipelined pg' });
+  const store = new PostgresEventStore(sql, { schema });
   return start(broker, Listener, StanEventPattern(input, options), { store, outbox: true });
 }
 

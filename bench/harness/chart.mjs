@@ -2,7 +2,10 @@ import { formatNumber } from './report.mjs';
 
 /** Each is a label, the start of a case's name after its broker, and a baseline. The first such throughput row is shown. */
 const headlines = [
-  ['Whole service with inbox and outbox', 'service/backlog', 'hand-written service'],
+  ['Whole service, pg, database 1 ms away', 'service/remote/pg-fast', 'hand-written service'],
+  ['The same with default options of pg', 'service/remote/pg-default', 'hand-written service'],
+  ['The same with TypeORM', 'service/remote/typeorm', 'hand-written service'],
+  ['Whole service, pg, on loopback', 'service/loopback/pg-fast', 'hand-written service'],
   ['Whole service with StanBatch', 'service/batch', 'hand-written service'],
   ['Exactly once into Postgres with inbox', 'postgres/inbox', 'raw consumer'],
   ['Exactly once into Postgres with StanBatch', 'postgres/batch', 'raw batching consumer'],

@@ -4,7 +4,7 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { startBroker, startMongoDb, startPostgres, startRedis } from './servers.mjs';
+import { startBroker, startDelayProxy, startMongoDb, startPostgres, startRedis } from './servers.mjs';
 
 /** The servers, processes and folders of one case. Everything is removed when the case ends, or when the process exits. */
 export class Environment {
@@ -32,6 +32,10 @@ export class Environment {
 
   postgres() {
     return startPostgres(this);
+  }
+
+  delayProxy(url) {
+    return startDelayProxy(this, url);
   }
 
   mongodb() {

@@ -1,3 +1,4 @@
+import { readdirSync, readFileSync } from 'node:fs';
 import { Session } from 'node:inspector';
 
 /** Runs `work`, which processes `count` events. Resolves with the throughput and this process's CPU time per event. */
@@ -31,6 +32,21 @@ export function startMeter() {
     const cpuMicros = (user + system) / count;
     return { perSecond, cpuMicros, profile: stopProfiler?.(cpuMicros) };
   };
+}
+
+/** The CPU time so far of a process and its children, running or ended, in steps of 10 ms each. Linux only; NaN elsewhere. */
+export function getTreeCpuMicros(pid) {
+  if (process.platform !== 'linux') return NaN;
+  let ticks = 0;
+  for (const name of readdirSync('/proc').filter((entry) => /^\d+$/.test(entry))) {
+    try {
+      const fields = readFileSync(`/proc/${name}/stat`, 'utf8').split(') ').at(-1).split(' ').map(Number);
+      if (Number(name) === pid || fields[1] === pid) ticks += fields[11] + fields[12] + fields[13] + fields[14];
+    } catch {
+      // The process has ended since the listing.
+    }
+  }
+  return ticks * 10_000;
 }
 
 /** Samples are taken in wall time, so the busy ones are scaled to the measured CPU time. */

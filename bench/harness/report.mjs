@@ -9,6 +9,8 @@ const units = {
   perSecond: 'events/s',
   cpuMicros: 'CPU µs/event',
   serverCpuMicros: 'server CPU µs/event',
+  databaseCpuMicros: 'Postgres CPU µs/event',
+  roundTrips: 'round trips/event',
   p50Ms: 'ms, p50',
   p99Ms: 'ms, p99',
   maxMs: 'ms, longest',

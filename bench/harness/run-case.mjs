@@ -3,7 +3,7 @@ import { Environment } from './environment.mjs';
 /** The contestant that every row is about. */
 export const own = 'nestjs-stan';
 
-export const defaultMinutes = 14;
+export const defaultMinutes = 22;
 
 export const defaultSeconds = 11;
 const maxRounds = 25;
@@ -48,7 +48,7 @@ async function runRounds(benchCase, env, options, { samples, errors }) {
   const share = Math.min(1, options.secondsLeft / options.secondsPlanned);
   const minRounds = share < 0.7 ? 1 : 3;
   const deadline = performance.now() + seconds * share * 1_000;
-  const fixedRounds = benchCase.rounds ?? options.rounds ?? (options.quick ? 1 : undefined);
+  const fixedRounds = options.rounds ?? (options.quick ? 1 : benchCase.rounds);
   const run = await benchCase.setup(env);
   options.onSetUp?.();
   let contestants = [...samples.keys()];

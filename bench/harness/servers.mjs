@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { fork, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -104,9 +104,20 @@ async function createStream(servers, config) {
 export async function startPostgres(env) {
   const { EmbeddedPostgres } = await import('../../dist/sample-app/database/embedded-postgres.js');
   const [port] = await findFreePorts(1);
-  const postgres = await EmbeddedPostgres.start({ folder: join(env.folder(), 'data'), port });
+  const folder = join(env.folder(), 'data');
+  const postgres = await EmbeddedPostgres.start({ folder, port });
   env.defer(() => postgres.stop());
-  return { kind: 'postgres', url: postgres.url };
+  const pid = parseInt(readFileSync(join(folder, 'postmaster.pid'), 'utf8'), 10);
+  return { kind: 'postgres', url: postgres.url, pid };
+}
+
+/** Puts a proxy in front of a server, which makes a round trip take about 1 ms. It runs in a process of its own. */
+export async function startDelayProxy(env, serverUrl) {
+  const url = new URL(serverUrl);
+  const child = env.track(fork(join(import.meta.dirname, 'delay-proxy.mjs'), [url.port]));
+  const receive = async () => (await once(child, 'message'))[0];
+  url.port = await receive();
+  return { url: url.href, countRoundTrips: () => (child.send('count'), receive()) };
 }
 
 /** A replica set of one, since a standalone server has no transactions. */

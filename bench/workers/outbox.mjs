@@ -75,10 +75,13 @@ async function openService({ relay, broker, database, subject }) {
   await pool.query(`CREATE SCHEMA ${schema}`);
   const sql = fromPg(pool);
   const transaction = (work) => sql.transaction(work);
+  const store = relay === 'StanOutbox' ? new PostgresEventStore(sql, { schema }) : undefined;
+  // Otherwise the app's start would create the inbox tables while it is timed.
+  await store?.prepare();
   const options = {
     ...{ service: uniqueName(), servers: broker.url, clusterId: broker.clusterId },
     ...(broker.kind === 'jetstream' && { driver: jetstream() }),
-    ...(relay === 'StanOutbox' && { store: new PostgresEventStore(sql, { schema }), outbox: true }),
+    ...(store !== undefined && { store, outbox: true }),
   };
   const app = await Test.createTestingModule({ imports: [StanModule.forRoot(options)] }).compile();
   const client = app.get(ClientStan);
