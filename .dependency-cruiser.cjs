@@ -1,8 +1,7 @@
 /** The folders of lib/ and which way imports go (see CONTRIBUTING.md). */
 const folder = (name) => `^lib/${name}/`;
 /** Which everything in core may use; they import only the clock. */
-const clock =
-  '^lib/core/(backoff|clock|fifo|handler-timing|in-parallel|periodic-task|problems|synchronization)\\.ts$';
+const clock = '^lib/core/(backoff|clock|fifo|handler-timing|in-parallel|periodic-task|problems|synchronization)\\.ts$';
 const encodedData = '^lib/core/encoded-data\\.ts$';
 const eventStore = '^lib/core/(event|outbox)-store\\.ts$';
 /** The port by which a broker's channels are looked at. */
@@ -87,7 +86,7 @@ module.exports = {
     only('delivery', { path: folder('core/delivery') }, [
       channelFacts,
       clock,
-      '^lib/core/failing-events\\.ts$',
+      '^lib/core/(failing-events|format)\\.ts$',
       folder('core/(delivery|dead-letters|driver|options|errors|payload)'),
     ]),
     only('inbox', { path: folder('core/inbox') }, [

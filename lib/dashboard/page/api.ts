@@ -3,10 +3,8 @@ import type { ActionResponse } from '../server/api-types.js';
 /** Query parameters. Those that are `undefined` or empty are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>;
 
-/** Derived from the script's URL, so that no base path has to be configured. */
-const base = new URL('api/', import.meta.url);
-// `fetch()` rejects a URL with credentials, which a page opened as `user:password@host` passes on.
-base.username = base.password = '';
+/** Below the page, so that no base path has to be configured. */
+const base = new URL(location.origin + location.pathname.replace(/\/?$/, '/api/'));
 
 const timeoutMs = 30_000;
 

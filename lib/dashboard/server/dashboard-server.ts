@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { currentUser } from '../../admin/shared/context.js';
 import { errorText } from '../../core/errors/describe.js';
@@ -56,7 +55,7 @@ export class DashboardServer {
       if (isAction(name)) return toJsonResponse(200, await this.act(name, request));
       const user = this.admit(request);
       if (route === undefined) throw new HttpError(404, 'STAN_NOT_FOUND', 'the dashboard has no such route');
-      if (!route.startsWith('api/')) return await this.serveFile(route);
+      if (!route.startsWith('api/')) return await this.serveFile(route, request);
       // Reads are checked too, since the app may allow any origin through CORS.
       assertSameOrigin(request.raw.headers);
       if (route === 'api/info') return toJsonResponse(200, await this.getInfo(user, request));
@@ -132,10 +131,11 @@ export class DashboardServer {
     return { version, label, user, readOnly: await this.isReadOnly(request), ...this.api.info };
   }
 
-  private async serveFile(route: Route): Promise<DashboardResponse> {
-    if (route === '') return toResponse(200, 'text/html', page);
+  private async serveFile(route: Route, { raw }: DashboardRequest): Promise<DashboardResponse> {
+    const file = route === '' ? readQuery(raw.url ?? '')['file'] : route;
+    if (file !== 'app.js' && file !== 'app.css') return toResponse(200, 'text/html', page);
     const { script, style } = await this.getFiles();
-    return route === 'app.js' ? toResponse(200, 'text/javascript', script) : toResponse(200, 'text/css', style);
+    return file === 'app.js' ? toResponse(200, 'text/javascript', script) : toResponse(200, 'text/css', style);
   }
 
   private getFiles(): Promise<PageFiles> {
@@ -162,13 +162,7 @@ function toAuditParameters(input: Input): Input {
   );
 }
 
-/** Only the browser knows the page's path, since a proxy may add or strip a prefix and a trailing slash. */
-const loader =
-  'const base = location.origin + location.pathname.replace(/\\/?$/, "/");' +
-  'document.head.append(Object.assign(document.createElement("link"), ' +
-  '{ rel: "stylesheet", href: base + "app.css", onload: start, onerror: start }));' +
-  'function start() { import(base + "app.js").catch(() => document.body.append("The script of the dashboard could not be loaded from " + base)); }';
-
+/** A link with only a query keeps the page's path, whatever prefix or trailing slash a proxy has added or stripped. */
 const page = `<!doctype html>
 <html lang="en">
 <head>
@@ -176,7 +170,8 @@ const page = `<!doctype html>
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>nestjs-stan</title>
 <link rel="icon" href="data:,">
-<script type="module">${loader}</script>
+<link rel="stylesheet" href="?file=app.css">
+<script type="module" src="?file=app.js"></script>
 </head>
 <body><noscript>The dashboard needs JavaScript.</noscript></body>
 </html>
@@ -186,8 +181,7 @@ const securityHeaders = {
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
   'content-security-policy':
-    `default-src 'none'; script-src 'self' 'sha256-${createHash('sha256').update(loader).digest('base64')}'; ` +
-    "style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
 };
 

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import type { CanActivate, DynamicModule, ExecutionContext, INestApplication } from '@nestjs/common';
 import { Inject, Module, SetMetadata, UseInterceptors, VersioningType } from '@nestjs/common';
 import { NestFactory, Reflector } from '@nestjs/core';
@@ -92,22 +91,21 @@ describe.each([
   it('serves the page and its files with the security headers', async () => {
     const dashboard = await start();
     const page = await call(dashboard, '');
+    const links = [...page.text.matchAll(/"(\?.*?)"/g)].map(([, link]) => new URL(link!, dashboard.url).href);
     const responses = [
       page,
-      ...(await Promise.all(['app.css', 'app.js'].map((file) => call(dashboard, file)))),
+      ...(await Promise.all(links.map((url) => call({ url }, '')))),
       await call(dashboard, 'api/info'),
     ];
     expect(responses.map(({ status, headers }) => `${status} ${headers['content-type']}`)).toEqual(
       ['text/html', 'text/css', 'text/javascript', 'application/json'].map((type) => `200 ${type}; charset=utf-8`),
     );
-    const hash = createHash('sha256')
-      .update(/<script.*?>(.*)<\/script>/.exec(page.text)![1]!)
-      .digest('base64');
     for (const { headers } of responses)
       expect(headers).toMatchObject({
         'cache-control': 'no-store',
         'x-content-type-options': 'nosniff',
-        'content-security-policy': `default-src 'none'; script-src 'self' 'sha256-${hash}'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'`,
+        'content-security-policy':
+          "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
       });
   });
 
@@ -310,9 +308,7 @@ describe.each(['Express', 'Fastify'] as const)('StanDashboardModule on %s', (ada
     expect((await call({ url: `${dashboard.url}/` }, '')).text).toBe(page.text);
     expect((await call(dashboard, 'app.js')).status).toBe(200);
     expect((await call(dashboard, 'other')).status).toBe(404);
-    expect(page.headers['content-security-policy']).toMatch(
-      /^default-src 'none'; script-src 'self' 'sha256-\S+'; style/,
-    );
+    expect(page.headers['content-security-policy']).toMatch(/^default-src 'none'; script-src 'self'; style/);
     expect((await call(dashboard, 'api/overview')).body).toMatchObject({ subscriptions: [], unavailable: [] });
   });
 });

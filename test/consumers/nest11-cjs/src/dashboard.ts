@@ -44,7 +44,7 @@ async function main(): Promise<void> {
     const get = async (path: string): Promise<string> => (await fetch(url + path, { headers })).text();
 
     assert.equal((await fetch(url)).status, 403);
-    assert.match(await get(''), /"app\.js"/);
+    assert.match(await get(''), /src="\?file=app\.js"/);
     assert.match(await get('/app.js'), /Dead letters/);
     assert.match(await get('/api/info'), /"user":"on-call"/);
     assert.match(await get('/api/overview'), /"unavailable":\[\]/);
