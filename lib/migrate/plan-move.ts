@@ -15,7 +15,6 @@ import type { MigrationError } from './endpoints/migration.error.js';
 import { getMaxPayload } from './endpoints/native-client.js';
 import { getEventMismatchWarnings } from './endpoints/same-events.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
-import { getScheduleWarnings } from './schedule-warnings.js';
 import { isOwnClient, createProbeClientId } from './endpoints/tool-names.js';
 
 export interface MovePlan {
@@ -76,11 +75,6 @@ async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<Mov
       ...(await getEventMismatchWarnings(endpoints, channels)),
       ...failures.map(({ step, text }) => `migrate ${step} would fail: ${text}`),
       ...(await inFlightWarnings(endpoints.jetstream, { services, channels, replicas })),
-      ...(await getScheduleWarnings(
-        endpoints.stan,
-        channels,
-        services.flatMap(({ positions }) => positions),
-      )),
       ...payloadWarnings(maxPayload, endpoints.jetstream),
       ...(store.type === 'MEMORY'
         ? ['STAN uses the memory store: a restart loses all events that have not been copied']

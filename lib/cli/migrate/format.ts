@@ -17,3 +17,6 @@ export function getLocation({ positions }: Service): 'stan' | 'moving' | 'moved'
 
 export const afterFinish = (steps: NextSteps): string =>
   `next: ${steps.after('migrate verify', 'then STAN can be turned off')}`;
+
+export const closedChannelsNotice =
+  'the client, outbox and @StanCron jobs of a moved service cannot publish to a copied channel until "migrate open"';

@@ -8,7 +8,7 @@ import { printLine } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
 import { suggestNextStep } from './suggest-next-step.js';
 import type { NextSteps } from './next-steps.js';
-import { listMembers, formatServiceName, getLocation } from './format.js';
+import { closedChannelsNotice, listMembers, formatServiceName, getLocation } from './format.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
 
@@ -49,6 +49,8 @@ export async function runPlan(flags: PlanFlags, io: CliIo, steps: NextSteps): Pr
     printLine(io.stdout, `will not move: ${who} of ${channel} has no durable name`);
   }
   for (const warning of warnings) printLine(io.stdout, `warning: ${warning}`);
+  if (services.length > 0 && channels.some(({ stream }) => (stream?.stage ?? 'copying') === 'copying'))
+    printLine(io.stdout, closedChannelsNotice);
   if (seconds > 0)
     printLine(io.stdout, `about ${formatNumber(seconds)} s at ${formatNumber(eventsPerSecond)} events a second`);
   printLine(io.stdout, next);

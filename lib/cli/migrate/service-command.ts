@@ -1,16 +1,15 @@
 import { formatCount, formatNumber } from '../../core/format.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
-import { readChannels } from '../../migrate/endpoints/channel-state.js';
 import { openOwnChannels } from '../../migrate/open-own-channels.js';
 import { moveService, moveServiceBack } from '../../migrate/positions/move-service.js';
 import type { MovedPosition, MoveReport, ServiceSelection } from '../../migrate/positions/service.js';
-import { getScheduleWarnings } from '../../migrate/schedule-warnings.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage, UsageError } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
+import { closedChannelsNotice } from './format.js';
 
 export interface ServiceFlags extends EndpointFlags {
   readonly clientId?: string;
@@ -25,11 +24,10 @@ export interface BackFlags extends ServiceFlags {
 /** `migrate service`: moves the exact position of a stopped service to JetStream. */
 export async function runService(name: string | undefined, flags: ServiceFlags, io: CliIo): Promise<void> {
   const selection = toSelection(name, flags);
-  const { moved, own, warnings } = await withProgress(io, (report) =>
+  const { moved, own } = await withProgress(io, (report) =>
     withInterruptibleEndpoints(flags, io, async (endpoints) => {
       const moved = await moveService(endpoints, selection, report);
-      const own = await openOwnChannels(endpoints, moved);
-      return { moved, own, warnings: await getScheduleWarnings(endpoints.stan, await readChannels(endpoints), moved) };
+      return { moved, own: await openOwnChannels(endpoints, moved) };
     }),
   );
   print(moved, flags, io);
@@ -39,11 +37,10 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
         io.stderr,
         `${takes} wait until "migrate open ${formatShellOption('channel', channel)}": ${failure.message}`,
       );
-  for (const warning of warnings) printMessage(io.stderr, `warning: ${warning}`);
   if (flags.json === true) return;
   for (const { channel, takes, failure } of own)
     if (failure === undefined) printLine(io.stdout, `${channel} is open for ${takes}`);
-  printLine(io.stdout, 'until "migrate open", its own client, outbox and schedules cannot publish to copied channels');
+  printLine(io.stdout, closedChannelsNotice);
   printLine(io.stdout, 'delivery counts are not carried over: they restart on JetStream');
   printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with driver: jetstream()`);
 }

@@ -132,11 +132,9 @@ it('plan and service warn that a schedule stops until its channel is opened', as
   const list = `${name}:cron-schedules`;
   const onStan = await migration.stanDriver(fresh('command'));
   await publish(onStan, channel, 1);
-  const schedules = [{ subject: channel, expression: '0 2 * * *', timeZone: 'UTC', since: new Date().toISOString() }];
-  const data = Buffer.from(JSON.stringify({ version: 1, schedules }));
-  await new Promise((resolve) => onStan.publish(list, data, resolve, '', 1));
+  await publish(onStan, list, 1);
   await new TrackedService(migration, { channel, durableName: name, queueGroup: name }).runToEnd('stan', 1, 1);
-  const warning = `its schedule of ${channel} stops until "migrate open --channel ${channel}"`;
+  const warning = '@StanCron jobs of a moved service cannot publish';
   expect((await migrate(migration, 'plan')).output).toContain(warning);
   await migration.startCopying();
   for (const one of [channel, list]) await migration.waitUntilCaughtUp(one);
