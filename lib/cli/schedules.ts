@@ -1,4 +1,4 @@
-import type { ScheduleItem } from '../admin/index.js';
+import type { EventState, ScheduleItem } from '../admin/index.js';
 import { formatTime } from '../admin/shared/format.js';
 import { printUnavailable, printWarnings, withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
@@ -44,10 +44,13 @@ export function runSchedules(argv: readonly string[], io: CliIo): Promise<number
 
 const columns = ['SUBJECT', 'SERVICE', 'SCHEDULE', 'NEXT', 'LAST RUN', 'RESULT'].map((title) => ({ title }));
 
+/** As the result of a job, "sent" would read as a success. */
+const openResults: Partial<Record<EventState, string>> = { 'not-sent': 'not started', sent: 'not finished' };
+
 function toCells({ subject, service, expression, timeZone, state, nextDueAt, lastRun }: ScheduleItem): string[] {
   const job = [subject, service, `${expression} (${timeZone})`, formatTime(nextDueAt ?? state)];
   if (lastRun === undefined) return [...job, 'none', ''];
   const { storedAt, isManual, error } = lastRun;
-  const result = error === undefined ? lastRun.state : `${lastRun.state}: ${error}`;
+  const result = (openResults[lastRun.state] ?? lastRun.state) + (error === undefined ? '' : `: ${error}`);
   return [...job, formatTime(storedAt) + (isManual ? ' (manual)' : ''), result];
 }

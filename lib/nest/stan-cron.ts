@@ -36,6 +36,7 @@ export function StanCron(
 
 /** The options of croner and `@nestjs/schedule` that have another name here. */
 const otherNames = new Map([
+  ['name', 'the subject, which is the first argument'],
   ['timezone', 'timeZone'],
   ['utcOffset', 'timeZone'],
   ['waitForCompletion', 'noOverlap'],

@@ -125,6 +125,7 @@ contract(
         exitCode: 2,
         err: expect.stringContaining('its previous run has not ended'),
       });
+      expect((await runCommand(t.broker, 'schedules', 'list', '--service', service)).out).toContain('not finished');
       released.open();
       await t.eventually(() => runCount > 1, { timeoutMs: 15_000 });
     });
@@ -141,6 +142,10 @@ contract(
       ['no durable', '0 2 * * *', { durableName: false }, /"durableName" of Jobs.run.*durable queue group/],
     ])('fail to start with %s', async (_title, expression, options, message) => {
       await expect(createJob(expression, options).start()).rejects.toThrow(message);
+    });
+
+    it('point to the subject if they get the option name of @nestjs/schedule', () => {
+      expect(() => createJob('0 2 * * *', { name: 'export' } as never)).toThrow('the subject, which is the first');
     });
 
     it('fail to start with a wildcard', async () => {
