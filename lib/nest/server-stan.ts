@@ -25,8 +25,8 @@ import { ServerEvents } from './events/server-events.js';
 import { prepareBatchStore } from './handlers/batch-store.js';
 import { HandlerRegistry } from './handlers/handler-registry.js';
 import { checkHandlers, resolvePodDurables } from './handlers/handlers.js';
+import type { ProcessingHooks } from './handlers/processing-hooks.js';
 import { HandlerRunner } from './handlers/run-handler.js';
-import type { ProcessingHooks } from './handlers/run-handler.js';
 import { SafeLogger } from './log/log.js';
 import { patchNest, serverHooksKey } from './patches/registration.js';
 import type { ServerHooks } from './patches/registration.js';
@@ -93,7 +93,6 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
         ...getServerAddress(connection.servers),
       },
       hooks: () => this.getProcessingHooks(),
-      onHookFailure: (what, error) => this.serverEvents.log.failed(what, error),
     });
     patchNest();
   }
@@ -413,9 +412,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const start = this.onProcessingStartHook as ProcessingHooks['start'];
     // Nest's type says that it is always set, but only an app sets it.
     const end = this.onProcessingEndHook as ProcessingHooks['end'];
-    return end === undefined && start === this.nestStartHook
-      ? undefined
-      : { transportId: this.transportId, start, end };
+    if (end === undefined && start === this.nestStartHook) return undefined;
+    const { transportId, serverEvents } = this;
+    return { transportId, start, end, onFailure: (what, error) => serverEvents.log.failed(what, error) };
   }
 }
 

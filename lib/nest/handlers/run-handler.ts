@@ -1,15 +1,16 @@
 import type { HandlerDelivery } from '../../core/delivery/run.js';
-import { ignoreRejection } from '../../core/errors/describe.js';
 import { BatchRun } from '../../core/inbox/batch-run.js';
 import type { BatchScope } from '../../core/inbox/batch-run.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
-import { DecodedEvent, isPromise } from '../../core/payload/codec.js';
+import { DecodedEvent } from '../../core/payload/codec.js';
 import type { SubscribableHandler } from './handlers.js';
 import { getDirectCall, isThenable } from '../patches/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
 import { StanContext } from '../stan-context.js';
+import { runBetweenHooks } from './processing-hooks.js';
+import type { ProcessingHooks } from './processing-hooks.js';
 import { untilComplete } from './until-complete.js';
 
 /** Runs the handlers of a server, between Nest's processing hooks if the app has set any. */
@@ -86,52 +87,8 @@ export class HandlerRunner {
 
   private runWithHooks(handler: SubscribableHandler, data: unknown, context: StanContext): Promise<void> | undefined {
     const hooks = this.setup.hooks();
-    return hooks === undefined ? callHandler(handler, data, context) : this.runBetween(hooks, handler, data, context);
-  }
-
-  /**
-   * The handler runs exactly once, even if the start hook fails before it has called `done`. A start hook may call `done`
-   * at any time and need not return its promise. Only the handler decides whether the event has failed.
-   */
-  private runBetween(
-    { transportId, start, end }: ProcessingHooks,
-    handler: SubscribableHandler,
-    data: unknown,
-    context: StanContext,
-  ): Promise<void> {
-    return new Promise((resolve, reject) => {
-      let outcome: Promise<void> | undefined;
-      const done = (): Promise<void> => {
-        if (outcome !== undefined) return outcome;
-        const run = (callHandler(handler, data, context) ?? Promise.resolve()).finally(() => {
-          this.callHook('end', () => end?.(transportId, context));
-        });
-        run.then(resolve, reject);
-        // As with Nest's own transports, a hook need not handle the failure of the run.
-        outcome = run.catch(() => undefined);
-        return outcome;
-      };
-      this.callHook(
-        'start',
-        () => start(transportId, context, done),
-        () => void done(),
-      );
-    });
-  }
-
-  private callHook(name: 'start' | 'end', hook: () => unknown, afterFailure?: () => void): void {
-    const onFailure = (error: unknown): void => {
-      ignoreRejection(error);
-      this.setup.onHookFailure(`the processing ${name} hook`, error);
-      afterFailure?.();
-    };
-    try {
-      // Typed as void, yet an async hook returns a promise.
-      const returned = hook();
-      if (isPromise(returned)) returned.then(undefined, onFailure);
-    } catch (error) {
-      onFailure(error);
-    }
+    if (hooks === undefined) return callHandler(handler, data, context);
+    return runBetweenHooks(hooks, context, () => callHandler(handler, data, context));
   }
 }
 
@@ -141,14 +98,6 @@ interface RunnerSetup {
   readonly connection: Pick<HandleAbout, 'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'>;
   /** Undefined if the app has set none. Called before each run, since an app can set them at any time. */
   readonly hooks: () => ProcessingHooks | undefined;
-  readonly onHookFailure: (what: string, error: unknown) => void;
-}
-
-/** Nest's hooks around each run; see `Server.setOnProcessingStartHook()`. They may be async. */
-export interface ProcessingHooks {
-  readonly transportId: symbol;
-  readonly start: (transportId: symbol, context: StanContext, done: () => Promise<void>) => unknown;
-  readonly end: ((transportId: symbol, context: StanContext) => unknown) | undefined;
 }
 
 /** A handler, and the observer of the subscription through which it runs. */

@@ -8,9 +8,9 @@ import { ignoreRejection, plural } from '../../core/errors/describe.js';
 import { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { isObject } from '../../core/options/rules.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
-import { isPromise } from '../../core/payload/codec.js';
 import { IdleSignal } from '../../core/synchronization.js';
-import type { ProcessingHooks } from '../handlers/run-handler.js';
+import { runBetweenHooks } from '../handlers/processing-hooks.js';
+import type { ProcessingHooks } from '../handlers/processing-hooks.js';
 import type { SafeLogger } from '../log/log.js';
 import { ReplyStream } from './reply-stream.js';
 import type { ReplyChannel } from './reply-stream.js';
@@ -112,32 +112,10 @@ export class RequestServer implements ReplyChannel {
     const context = new NatsContext([subject, headers]);
     const run = (): Promise<void> => replies.send(() => callback(data, context));
     const hooks = this.setup.hooks();
-    const runWithHooks = hooks === undefined ? run : (): Promise<void> => this.runBetween(hooks, context, run);
+    const runWithHooks = hooks === undefined ? run : (): Promise<void> => runBetweenHooks(hooks, context, run);
     const info = { role: 'server', subject, pattern } as const;
     // A failure has been sent to the caller. Only telemetry needs the rejection.
     ignoreRejection(this.telemetry?.request(info, toHeaderMap(headers), runWithHooks) ?? runWithHooks());
-  }
-
-  /** The handler runs exactly once, even if the start hook fails before it has called `done`. */
-  private runBetween(hooks: ProcessingHooks, context: NatsContext, run: () => Promise<void>): Promise<void> {
-    const callHook = (name: 'start' | 'end', done?: () => Promise<void>): void => {
-      const onFailure = (error: unknown): void => {
-        this.log.failed(`the processing ${name} hook`, error);
-        void done?.();
-      };
-      try {
-        // The hooks take any context of Nest.
-        const returned = hooks[name]?.(hooks.transportId, context as never, done as never);
-        if (isPromise(returned)) returned.then(undefined, onFailure);
-      } catch (error) {
-        onFailure(error);
-      }
-    };
-    return new Promise((resolve, reject) => {
-      let outcome: Promise<void> | undefined;
-      const runAndEnd = (): Promise<void> => run().finally(() => callHook('end'));
-      callHook('start', () => (outcome ??= runAndEnd().then(resolve, reject)));
-    });
   }
 
   private warnOfEvent(handler: RequestHandler): void {
