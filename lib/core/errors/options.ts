@@ -88,8 +88,7 @@ export interface HandlerConflictFacts {
 }
 
 /**
- * Two handlers have the same subject, queue group and durable name, so they would split the events between them. Or
- * two request handlers have overlapping patterns.
+ * Two handlers have the same subject, queue group and durable name, so they would split the events between them.
  * @publicApi
  */
 export class HandlerConflictError extends StanError {
@@ -101,27 +100,19 @@ export class HandlerConflictError extends StanError {
   readonly queueGroup: string | undefined;
   readonly durableName: string | undefined;
 
-  constructor(facts: HandlerConflictFacts, { overlappingRequests, ...options }: HandlerConflictOptions = {}) {
+  constructor(facts: HandlerConflictFacts, options?: ErrorOptions) {
     const { firstHandler, secondHandler, subject, queueGroup, durableName } = facts;
-    const conflict =
-      overlappingRequests === undefined
-        ? `both handle "${subject}" with queue group ${named(queueGroup)} and durable name ${named(durableName)}: ` +
-          'each event would reach only one of them; give one of them a queueGroup or durableName of its own'
-        : `have the overlapping patterns "${overlappingRequests}" and "${subject}": either could reply to a request; ` +
-          'change one of the patterns';
-    super(`${firstHandler} and ${secondHandler} ${conflict}`, options);
+    super(
+      `${firstHandler} and ${secondHandler} both handle "${subject}" with queue group ${named(queueGroup)} and durable name ` +
+        `${named(durableName)}: each event would reach only one of them; give one of them a queueGroup or durableName of its own`,
+      options,
+    );
     this.firstHandler = firstHandler;
     this.secondHandler = secondHandler;
     this.subject = subject;
     this.queueGroup = queueGroup;
     this.durableName = durableName;
   }
-}
-
-/** Used only in the message. */
-interface HandlerConflictOptions extends ErrorOptions {
-  /** For request handlers: the pattern of the first one. */
-  readonly overlappingRequests?: string;
 }
 
 function named(name: string | undefined): string {

@@ -1,6 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import { HandlerConflictError, InvalidOptionError } from '../../core/errors/options.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { overlaps } from '../../core/options/subject-patterns.js';
 import type { RegisteredHandler } from '../handlers/handler-registry.js';
@@ -10,7 +10,7 @@ import { isProtocolWord, toRequestSubject } from './request-subject.js';
 /**
  * Takes the request handlers out of a server's handlers, and validates them. Without `answerRequests`, or on a method
  * that also has `@StanEventPattern`, a `@MessagePattern` stays with the event handlers, whose check rejects it.
- * @throws InvalidSubjectError, InvalidOptionError, HandlerConflictError
+ * @throws InvalidSubjectError, InvalidOptionError
  */
 export function splitHandlers(
   registered: readonly RegisteredHandler[],
@@ -19,11 +19,11 @@ export function splitHandlers(
   const isForRequests = ({ isEventHandler, declaredName }: RegisteredHandler): boolean =>
     options.answerRequests && !isEventHandler && declaredName === undefined;
   const requestHandlers = registered.filter(isForRequests).map((handler) => toRequestHandler(handler, options));
-  for (const [index, { name, subject, queue }] of requestHandlers.entries()) {
+  for (const [index, { name, subject }] of requestHandlers.entries()) {
     const other = requestHandlers.slice(0, index).find((earlier) => overlaps(earlier.subject, subject));
     if (other === undefined) continue;
-    const facts = { firstHandler: other.name, secondHandler: name, subject, queueGroup: queue, durableName: undefined };
-    throw new HandlerConflictError(facts, { overlappingRequests: other.subject });
+    const expected = `one that does not overlap "${other.subject}" of ${other.name}, since either could reply`;
+    throw new InvalidOptionError('pattern', expected, subject, { owner: name });
   }
   return { eventHandlers: registered.filter((handler) => !isForRequests(handler)), requestHandlers };
 }

@@ -262,7 +262,7 @@ contract(
 
       it('fails for overlapping patterns', async () => {
         const controllers = [createResponder('price.*', () => 1), createResponder('price.get', () => 2)];
-        await expect(t.app({ controllers, server })).rejects.toThrow('overlapping patterns "price.*" and "price.get"');
+        await expect(t.app({ controllers, server })).rejects.toThrow(/not overlap "price\.\*".*"price\.get"/);
       });
 
       it('fails for an illegal pattern or queue', async () => {
