@@ -4,6 +4,8 @@ export interface CoreNats {
   readonly hasHeaders: boolean;
   /** The first tokens of the subjects on which this client may receive replies. */
   readonly inboxPrefix: string;
+  /** Unlike `Driver.isReady()`, also true while a STAN server does not respond to pings. */
+  readonly isUp: () => boolean;
 
   /**
    * Subscribes once the driver is connected. Resolves when the server has the subscription, or the connection is lost

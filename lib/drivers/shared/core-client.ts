@@ -8,6 +8,7 @@ import type { Reconnector } from './reconnector.js';
 export class CoreClient implements CoreNats {
   readonly hasHeaders: boolean;
   readonly inboxPrefix: string;
+  readonly isUp: () => boolean;
   private readonly listeners = new Set<Listener>();
 
   constructor(
@@ -17,6 +18,7 @@ export class CoreClient implements CoreNats {
   ) {
     this.hasHeaders = transport.hasHeaders;
     this.inboxPrefix = transport.inboxPrefix;
+    this.isUp = transport.isUp;
     reconnector.stopped.addEventListener('abort', () => {
       for (const { retry } of this.listeners) retry?.cancel();
       this.listeners.clear();
@@ -37,7 +39,7 @@ export class CoreClient implements CoreNats {
   }
 
   publish(subject: string, text: string, headers: HeaderList, replyTo?: string): void {
-    if (this.transport.isUp()) this.transport.publish(subject, text, headers, replyTo);
+    if (this.isUp()) this.transport.publish(subject, text, headers, replyTo);
   }
 
   /** Call it when a new client has replaced the previous one. A client that reconnects resubscribes by itself. */
@@ -72,7 +74,7 @@ export class CoreClient implements CoreNats {
     this.reconnector.report(listener, new SubscribeFailedError(subject, reason, { advice, about }));
     listener.retry?.cancel();
     listener.retry = realTimeOf(this.reconnector.clock).startTimer(retryDelayMs, () =>
-      this.transport.isUp() ? void this.subscribe(listener) : this.retryLater(listener),
+      this.isUp() ? void this.subscribe(listener) : this.retryLater(listener),
     );
     listener.retry.unref();
   }
@@ -82,7 +84,7 @@ export class CoreClient implements CoreNats {
     this.listeners.delete(listener);
     this.reconnector.problems.clear(listener);
     retry?.cancel();
-    if (subscription !== undefined && this.transport.isUp()) await this.waitForServer(subscription.drain());
+    if (subscription !== undefined && this.isUp()) await this.waitForServer(subscription.drain());
     subscription?.unsubscribe();
   }
 
@@ -102,8 +104,7 @@ export class CoreClient implements CoreNats {
 const retryDelayMs = 2_000;
 
 /** The public methods of a driver's current NATS client. */
-export interface CoreTransport extends Pick<CoreNats, 'hasHeaders' | 'inboxPrefix' | 'publish'> {
-  readonly isUp: () => boolean;
+export interface CoreTransport extends Pick<CoreNats, 'hasHeaders' | 'inboxPrefix' | 'isUp' | 'publish'> {
   /** `undefined` if there is no open client. */
   subscribe(listener: Listener): CoreSubscription | undefined;
   flush(): Promise<unknown>;

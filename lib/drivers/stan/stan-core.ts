@@ -12,7 +12,7 @@ export function createStanCore(getSession: () => StanSession | undefined): CoreT
   return {
     hasHeaders: false,
     inboxPrefix: '_INBOX',
-    isUp: () => getSession()?.isReady() === true,
+    isUp: () => getSession()?.isTransportUp() === true,
     subscribe({ subject, queue, onMessage }) {
       const nats = getClient();
       if (nats === undefined) return undefined;

@@ -125,6 +125,10 @@ export class StanSession {
     return this.state === 'up' && !this.transport.isLost();
   }
 
+  isTransportUp(): boolean {
+    return (this.state === 'up' || this.state === 'silent') && !this.transport.isLost();
+  }
+
   maxPayloadBytes(): number | undefined {
     return this.client?.nc?.info?.max_payload;
   }

@@ -84,11 +84,11 @@ export class ReplyStream {
     const { driver, connectionLosses } = this.channel;
     const mayHaveGap = (this.lossesAtFirstReply ?? connectionLosses) !== connectionLosses;
     // While disconnected, the error would be lost like the replies.
-    if (mayHaveGap && packet.err === undefined && driver.isReady()) {
+    if (mayHaveGap && packet.err === undefined && driver.core.isUp()) {
       this.reject('The service lost its connection between two replies');
       return;
     }
-    this.lossesAtFirstReply ??= driver.isReady() ? connectionLosses : -1;
+    this.lossesAtFirstReply ??= driver.core.isUp() ? connectionLosses : -1;
     try {
       this.publish(packet);
     } catch (error) {
@@ -119,7 +119,7 @@ export class ReplyStream {
 
 /** What the reply streams of a server share. */
 export interface ReplyChannel {
-  readonly driver: Pick<Driver, 'core' | 'isReady'>;
+  readonly driver: Pick<Driver, 'core'>;
   readonly log: SafeLogger;
   /** How often replies in transit may have been lost. */
   readonly connectionLosses: number;

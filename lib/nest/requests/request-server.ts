@@ -38,7 +38,7 @@ export class RequestServer implements ReplyChannel {
     if (telemetry?.request !== undefined)
       this.telemetry = new GuardedTelemetry(telemetry, (error) => this.log.failed('the telemetry', error));
     driver.on(({ type }) => {
-      if (type === 'transportLost' || type === 'sessionLost' || type === 'serverSilent') this.connectionLosses += 1;
+      if (type === 'transportLost' || type === 'sessionLost') this.connectionLosses += 1;
     });
   }
 
