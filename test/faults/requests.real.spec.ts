@@ -1,5 +1,5 @@
 import { jetstream } from 'nestjs-stan/jetstream';
-import { firstValueFrom } from 'rxjs';
+import { firstValueFrom, Subject } from 'rxjs';
 import { expect, it } from 'vitest';
 import { makeCertificate } from '../support/certificate.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
@@ -7,8 +7,9 @@ import { fresh } from '../support/fresh.js';
 import { startJetStreamCluster } from '../support/jetstream-topologies.js';
 import { startNatsWithConfig } from '../support/nats-config.js';
 import { startRealServer } from '../support/real-server.js';
-import { deployUnderLoad, startResponder } from '../support/requests.js';
+import { collectReplies, deployUnderLoad, startResponder } from '../support/requests.js';
 import { startStanClient } from '../support/stan-app.js';
+import { startTopology } from '../support/topologies.js';
 import { eventually } from '../support/wait.js';
 
 it.each(['stan', 'jetstream'] as const)('on %s, a request gets its reply over TLS', async (kind) => {
@@ -65,4 +66,34 @@ it('a missing permission of a responder is a problem, and replies resume once it
     await ask().catch(() => undefined);
     expect(server.problems()).toEqual([expect.stringContaining('add "_INBOX.>" to its permissions to publish')]);
   });
+});
+
+it('a forbidden request is a problem of its caller, unlike a forbidden event', async () => {
+  const broker = await startNatsWithConfig(
+    'authorization { users: [{ user: caller, password: a, permissions: { publish: { deny: "price.>" } } }] }',
+  );
+  const client = await startStanClient(broker, { connection: { user: 'caller', pass: 'a' } });
+  await eventually(async () => {
+    await firstValueFrom(client.send('price.get', 1, { timeoutMs: 200 })).catch(() => undefined);
+    expect(client.problems()).toHaveLength(1);
+  });
+  await expect(client.emitAsync('price.changed', 1)).rejects.toMatchObject({ code: 'STAN_PUBLISH_REFUSED' });
+  expect(client.problems()).toEqual([expect.stringContaining('add "price.get" to its permissions to publish')]);
+});
+
+it('replies arrive while a STAN server behind a healthy NATS server is frozen', async () => {
+  const topology = await startTopology('behind-nats');
+  const broker = { url: topology.entrances[0]!.url, clusterId: topology.clusterId };
+  const [pings, values] = [{ pingIntervalMs: 1_000, maxPingsOut: 100 }, new Subject<number>()];
+  const { server } = await startResponder(broker, 'price.watch', () => values, pings);
+  const client = await startStanClient(broker, pings);
+  const replies = collectReplies(client.send('price.watch', 1));
+  await eventually(() => values.observed);
+  values.next(1);
+
+  await topology.nodes[0]!.freeze();
+  await eventually(async () => (await firstValueFrom(server.status)) === 'reconnecting');
+  values.next(2);
+  values.complete();
+  expect(await replies.finally(() => topology.nodes[0]!.thaw())).toEqual([1, 2]);
 });

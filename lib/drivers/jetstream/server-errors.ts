@@ -46,6 +46,7 @@ export class ServerErrors {
     }
     const isPublish = (error as { readonly operation?: string }).operation === 'publish';
     if (!isPublish && core.onRefused(subject)) return;
+    if (isPublish && core.requested.has(subject)) this.reportForbidden(subject, 'requests time out');
     if (isPublish && subject.startsWith('_INBOX') && core.isResponder)
       this.reportForbidden(subject.replace(/\..*/, '.>'), 'its callers get no replies');
     else if (isPublish && !subject.startsWith('$JS.')) this.publisher.rejectForbidden(subject, error.message);

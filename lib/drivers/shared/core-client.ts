@@ -9,6 +9,8 @@ export class CoreClient implements CoreNats {
   readonly hasHeaders: boolean;
   readonly inboxPrefix: string;
   readonly isUp: () => boolean;
+  /** The subjects of recent requests. A permissions violation names only the subject. */
+  readonly requested = new Set<string>();
   private readonly listeners = new Set<Listener>();
 
   constructor(
@@ -39,6 +41,8 @@ export class CoreClient implements CoreNats {
   }
 
   publish(subject: string, text: string, headers: HeaderList, replyTo?: string): void {
+    if (this.requested.size >= maxRequested) this.requested.clear();
+    if (replyTo !== undefined) this.requested.add(subject);
     if (this.isUp()) this.transport.publish(subject, text, headers, replyTo);
   }
 
@@ -102,6 +106,7 @@ export class CoreClient implements CoreNats {
 }
 
 const retryDelayMs = 2_000;
+const maxRequested = 1_000;
 
 /** The public methods of a driver's current NATS client. */
 export interface CoreTransport extends Pick<CoreNats, 'hasHeaders' | 'inboxPrefix' | 'isUp' | 'publish'> {
