@@ -22,6 +22,8 @@ export class Scheduler implements LimitUser {
   readonly keys: KeyQueues | undefined;
   /** The events whose lane or key allows them to start, in order. */
   private ready = new Fifo<TrackedEvent>();
+  /** The ready events that have run before. */
+  private readonly readyAgain = new Set<TrackedEvent>();
   /** The cancel function of each timer: of a held event, or of the first ready one while it waits for its redelivery. */
   private readonly timers = new Map<TrackedEvent, () => void>();
   /** How many of the limits have allowed the next start. */
@@ -78,10 +80,13 @@ export class Scheduler implements LimitUser {
     return this.timers.size;
   }
 
-  /** How many more events it can start soon: one for each free slot, and as many as it has just finished. */
+  /**
+   * How many more events it can start soon: one for each free slot, and as many as it has just finished. Each retry that
+   * queues adds one, or a few events that fail slowly would keep all others out.
+   */
   demand(): number {
     const { clock, options, limits = [] } = this.setup;
-    const { finished, ready } = this;
+    const { finished, ready, readyAgain } = this;
     const elapsedMs = clock.nowMs() - finished.sinceMs;
     if (elapsedMs >= soonMs) {
       finished.previous = elapsedMs < soonMs * 2 ? finished.current : 0;
@@ -89,7 +94,8 @@ export class Scheduler implements LimitUser {
       finished.sinceMs += elapsedMs;
     }
     const free = limits.reduce((count, { burst }) => Math.min(count, burst), options.concurrency - this.running);
-    return (ready.size > 0 ? -ready.size : free) + Math.max(finished.current, finished.previous);
+    const untried = ready.size - readyAgain.size;
+    return (untried > 0 ? -untried : free) + readyAgain.size + Math.max(finished.current, finished.previous);
   }
 
   /** Schedules an event to run as soon as possible, but no earlier than `afterMs` from now. */
@@ -174,6 +180,7 @@ export class Scheduler implements LimitUser {
     const naks = [...(this.lanes?.listAwaited() ?? []), ...released].sort(byTime).map(({ message }) => message);
     this.ready = new Fifo(this.ready.toArray().filter((event) => !isReleased(event)));
     for (const event of released) {
+      this.readyAgain.delete(event);
       this.leave(event);
       this.lanes?.remove(event);
     }
@@ -198,6 +205,7 @@ export class Scheduler implements LimitUser {
     this.state = state;
     if (this.mayStart()) return;
     this.ready = new Fifo();
+    this.readyAgain.clear();
     this.takenCount = 0;
     for (const limit of this.setup.limits ?? []) limit.cancel(this);
     this.lanes?.clear();
@@ -223,6 +231,7 @@ export class Scheduler implements LimitUser {
 
   private makeReady(event: TrackedEvent): void {
     this.ready.push(event);
+    if (event.hasRun) this.readyAgain.add(event);
     this.startReady();
   }
 
@@ -253,6 +262,7 @@ export class Scheduler implements LimitUser {
     const starts = !isAcked && this.ackWaits.leavesTimeToStart(event, nowMs);
     if (starts ? !this.takeLimits(event) : !isAcked && this.waitForRedelivery(event, nowMs)) return false;
     this.ready.take();
+    this.readyAgain.delete(event);
     this.cancelTimer(event);
     if (starts) {
       this.ackWaits.restart(event, nowMs);

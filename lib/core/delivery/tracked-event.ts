@@ -73,6 +73,11 @@ export class TrackedEvent implements PendingMessage {
     return this.runCount;
   }
 
+  /** Whether its handler has run here before, in this delivery or an earlier one. */
+  get hasRun(): boolean {
+    return this.runCount > 0 || this.lastFailure !== undefined || this.returnedAtMs !== undefined;
+  }
+
   /** Arrivals that did not run the handler. The server counts them as deliveries, but they are not failures. */
   get renewals(): number {
     return this.renewalCount;

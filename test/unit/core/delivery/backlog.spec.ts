@@ -128,6 +128,20 @@ it('a handler asks for an event per free slot, and for as many as it has finishe
   expect([...demands, harness.pipeline.demand()]).toEqual([2, -1, 3, 1]);
 });
 
+it.each([new Error('timeout'), new LaterFailure(1)])(
+  'a handler asks for a new event although others wait for a retry after %s',
+  async (error) => {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 });
+    await arriveAll(harness, 3);
+    for (let count = 0; count < 3; count += 1) await harness.lastRun().fail(error);
+    await harness.clock.advance(2_000);
+    await arriveAll(harness, 3);
+    harness.pipeline.demand();
+    await harness.lastRun().fail(error);
+    expect([harness.pipeline.waitingCount(), harness.pipeline.demand()]).toEqual([1, 2]);
+  },
+);
+
 describe('events that wait for a database connection', () => {
   function createHandlers(maxTransactions = () => 1) {
     const slots = new TransactionSlots({ maxTransactions });
