@@ -1,5 +1,5 @@
 import { formatBytes } from '../../core/format.js';
-import { getSchedulesSubject } from '../../core/options/service.js';
+import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
@@ -544,6 +544,7 @@ function withoutOwnChannels(
     ({ subject }) =>
       !isControlSubject(subject) &&
       !subject.endsWith(getSchedulesSubject('')) &&
+      !subject.endsWith(`${getWaitingSubject('')}.>`) &&
       !deadLetters.has(subject) &&
       !replayed.has(subject) &&
       replayedSubject(subject) === undefined,

@@ -183,7 +183,8 @@ function FailingEvents({ row: { service, failing = 0, failingEvents = [] } }: { 
     <Card title="Failing and waiting events" aside={shown}>
       {failingEvents.length === 0 ? (
         <Empty title="These events wait in backoff">
-          They failed before the running instances started, so their errors are unknown.
+          They failed before the running instances started. <a href={href('waiting', {})}>Waiting</a> shows their
+          errors.
         </Empty>
       ) : (
         <Table

@@ -159,7 +159,7 @@ export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; is
   );
 }
 
-export function describeTiming({ cron, backoffMs, rateLimit, offline }: SubscriptionRow): string[] {
+export function describeTiming({ cron, backoffMs, rateLimit, perSecond, offline }: SubscriptionRow): string[] {
   const delays = backoffMs?.slice(0, maxShownDelays).map(formatDuration) ?? [];
   if (backoffMs !== undefined && backoffMs.length > maxShownDelays) delays.push('…');
   return [
@@ -167,6 +167,7 @@ export function describeTiming({ cron, backoffMs, rateLimit, offline }: Subscrip
       ? []
       : [`${cron.expression} (${cron.timeZone}), ${offline ? 'due' : 'next'} at ${formatTime(cron.nextDueAt)}`]),
     ...(delays.length === 0 ? [] : [`Retries after ${delays.join(', ')}`]),
+    ...(perSecond === undefined ? [] : [`Rate limit: ${perSecond} a second`]),
     ...(rateLimit === undefined ? [] : [`Rate limit: ${rateLimit}`]),
   ];
 }

@@ -1,10 +1,12 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useRef } from 'preact/hooks';
+import type { RetryItem } from '../../admin/api/retries.js';
 import type { DelayedItem, OutboxItem, ParkedItem, WaitingPage } from '../../admin/api/waiting.js';
 import { Empty, handleSubmit, Loaded, Table, Tag, Unavailable } from './components.js';
 import { formatBytes, formatCount, formatDuration, formatNumber, formatTime, getAgeMs } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
+import { RetryRow } from './retry-row.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 import { useResource } from './use-resource.js';
@@ -24,6 +26,18 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
           <button>Filter</button>
         </form>
       </div>
+      {info.driver === 'jetstream' && (
+        <Section<RetryItem>
+          route="retries"
+          title="Retries"
+          hint="failed, and waiting for their next attempt"
+          empty="No events are waiting for a retry"
+          columns={['Service', 'Event', 'Key', 'Error', '>Failures', 'Next try', ...actions]}
+          filters={filters}
+          getKey={(item) => [item.service, item.subject, item.sequence].join()}
+          Row={RetryRow}
+        />
+      )}
       <Section<OutboxItem>
         route="outbox"
         title="Outbox"
@@ -60,7 +74,7 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
 }
 
 interface SectionProps<Item> {
-  route: 'outbox' | 'parked' | 'delayed';
+  route: 'retries' | 'outbox' | 'parked' | 'delayed';
   title: string;
   hint: string;
   empty: string;
@@ -77,7 +91,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
   const { route, title, hint, empty, columns, filters, getKey, isListed = () => true, Row } = props;
   const { info, overview } = useSession();
   const { service, subject, [route]: cursor } = filters;
-  const hasSource = info.stores > 0 || (route === 'delayed' && info.driver === 'jetstream');
+  const hasSource = info.stores > 0 || ((route === 'delayed' || route === 'retries') && info.driver === 'jetstream');
   const page = useResource<WaitingPage<Item>>(hasSource ? route : undefined, { service, subject, cursor, limit: 10 });
   const section = useRef<HTMLElement>(null);
   const listed = page.data?.items.filter(isListed) ?? [];
@@ -87,7 +101,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
   const items = useStableOrder(section, listed, getRowKey);
   const next = items.length === page.data?.items.length ? page.data.next : undefined;
   const isFiltered = (service ?? subject) !== undefined;
-  const total = isFiltered ? 0 : (overview.data?.waiting[route] ?? 0);
+  const total = isFiltered || route === 'retries' ? 0 : (overview.data?.waiting[route] ?? 0);
   const link = (label: string, to: string | undefined): ComponentChildren => (
     <a class="button quiet" href={href('waiting', { ...filters, [route]: to })}>
       {label}
@@ -258,7 +272,8 @@ function createSkipAction({ service, stream, key, state, expected, version, park
       <p>
         {service} records {versions} as applied without running its handler, even if the event arrives or is replayed
         later. It then continues with {formatCount(state === 'missing' ? parked : parked - 1, 'parked event')}. This
-        cannot be undone, so first try to {state === 'missing' ? 'publish or replay the event' : 'fix the handler'}.
+        cannot be undone, so first try to{' '}
+        {state === 'missing' ? 'find the event among the retries, or to publish or replay it' : 'fix the handler'}.
       </p>
     ),
     confirmLabel: 'Skip',

@@ -7,6 +7,7 @@ const sequences = listOf(sequence, 1_000);
 const paging = { limit: wholeNumber(1, 200), cursor: text };
 const waiting = { service: text, subject, ...paging };
 const entity = { service: text, stream: text, key: text };
+const retryFilters = { subject, key: text, sequences };
 const selection = { sequences, group: text, upTo: sequence };
 
 /** The GET routes, except `info` and `overview`. Each validates its parameters and calls one method. */
@@ -30,6 +31,7 @@ export const reads = {
   },
   outbox: (admin, input) => admin.outbox.list(readParameters(input, {}, waiting)),
   parked: (admin, input) => admin.parked.list(readParameters(input, {}, waiting)),
+  retries: (admin, input) => admin.retries.list(readParameters(input, {}, { ...waiting, key: text })),
   schedules: (admin, input) => admin.schedules.list(readParameters(input, {}, waiting)),
   delayed: (admin, input) => admin.delayed.list(readParameters(input, {}, waiting)),
 } satisfies Record<string, (admin: StanAdmin, input: Input) => Promise<object>>;
@@ -55,6 +57,9 @@ export const actions = {
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/discard': (admin, input) =>
     admin.outbox.discard(readParameters(input, { service: text, subject, id: text }, {})),
+  'retries/retry': (admin, input) => admin.retries.retry(readParameters(input, { service: text }, retryFilters)),
+  'retries/dead-letter': (admin, input, by) =>
+    admin.retries.deadLetter({ ...readParameters(input, { service: text }, retryFilters), by }),
   'parked/retry': (admin, input) => admin.parked.retry(readParameters(input, entity, {})),
   'parked/skip': (admin, input) => admin.parked.skip(readParameters(input, { ...entity, upTo: wholeNumber(0) }, {})),
 } satisfies Record<string, (admin: StanAdmin, input: Input, by: string) => Promise<ActionResult>>;

@@ -288,6 +288,37 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
         await eventually(() => expect(handled).toEqual(['behind']), patient);
       });
 
+      if (row.features.nack)
+        it('lists the events in a backoff, and retries or dead-letters them', async () => {
+          let isDown = true;
+          const handled: string[] = [];
+          const options = { backoffMs: [3_600_000], retry: false, perKey: { key: String } } as const;
+          const send = (customer: string) => {
+            if (isDown) throw new Error(html);
+            handled.push(customer);
+          };
+          const controllers = [listenerFor('webhook.due', options, send)];
+          const { client, server } = await startServiceApp(broker, { options: { service: 'hooks' }, controllers });
+          const events: string[] = [];
+          server.on('handlerError', ({ type }) => events.push(type));
+          server.on('deadLettered', ({ type }) => events.push(type));
+          await emitAll(client, 'webhook.due', ['acme', 'acme', 'globex', 'initech']);
+          await eventually(() => events.length === 4, patient);
+          const page = await open(`${(await startDashboardCommand(broker, ['--allow-writes'])).url}#/waiting`);
+          await shows(page.getByRole('region', { name: 'Retries' }), /webhook\.due 3 globex Error: <img .* 1 in /);
+          await checkLayout(page);
+          isDown = false;
+          const press = async (...names: string[]) => {
+            for (const name of names) await page.getByRole('button', { name, exact: true }).click();
+          };
+          await press('Retry all like webhook.due 1', 'Retry all');
+          await eventually(() => expect(handled).toEqual(['acme', 'acme']), patient);
+          await press('Dead-letter webhook.due 4', 'Dead-letter 1');
+          await eventually(() => events.includes('deadLettered'), patient);
+          await press('Retry webhook.due 3');
+          await eventually(() => expect(handled).toEqual(['acme', 'acme', 'globex']), patient);
+        });
+
       it('shows the broker as unavailable while it is down, and recovers without a reload', async () => {
         await startServiceApp(broker, {
           options: { service: 'search' },
