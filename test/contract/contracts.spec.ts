@@ -7,7 +7,7 @@ import { expect, it } from 'vitest';
 import { z } from 'zod';
 import { contract, listenerFor, Recorder } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { eventually } from '../support/wait.js';
+import { eventually, latch } from '../support/wait.js';
 
 const order = z.object({ id: z.string(), price: z.number() });
 const v1 = z.object({ id: z.string() });
@@ -88,6 +88,36 @@ contract('typed events', (t) => {
     await Promise.all(Array.from({ length: 20 }, (_, price) => client.emitAsync(subject, { id: 'a', price })));
     await eventually(() => seen.count === 20);
     expect(seen.data.map(({ price }) => price)).toEqual(Array.from({ length: 20 }, (_, price) => price));
+  });
+
+  it('starts handlers in stored order when only some events are upcast', async () => {
+    const subject = fresh('orders');
+    const events = defineEvents({ [subject]: firstVersion(v1).next(order, (old) => ({ ...old, price: 0 })) });
+    const client = await t.client();
+    const ids = Array.from({ length: 20 }, (_, id) => String(id));
+    const toData = (id: string) => (Number(id) % 2 === 0 ? { id } : { id, price: 1, schemaVersion: 2 });
+    await Promise.all(ids.map((id) => client.emitAsync(subject, toData(id))));
+    const seen: string[] = [];
+    const handle = ({ id }: { id: string }) => seen.push(id);
+    await t.app({ controllers: [createHandler(events, subject, { startAt: 'first' }, handle)] });
+    await eventually(() => seen.length === ids.length);
+    expect(seen).toEqual(ids);
+  });
+
+  it('handles later events while the validation of an earlier one hangs', async () => {
+    const subject = fresh('orders');
+    const validated = latch();
+    const events = defineEvents({
+      [subject]: v1.refine(({ id }) => id !== 'slow' || validated.promise.then(() => true)),
+    });
+    const client = await t.client();
+    await Promise.all(['slow', 'fast'].map((id) => client.emitAsync(subject, { id })));
+    const seen: string[] = [];
+    const handle = ({ id }: { id: string }) => seen.push(id);
+    await t.app({ controllers: [createHandler(events, subject, { startAt: 'first' }, handle)] });
+    await eventually(() => seen.length === 1);
+    validated.open();
+    await eventually(() => expect(seen).toEqual(['fast', 'slow']));
   });
 
   it('dead-letters an invalid event on first delivery, with the reason, without calling guards, pipes or the handler', async () => {

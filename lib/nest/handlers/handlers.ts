@@ -22,6 +22,7 @@ import type { ResolvedVersionOptions } from '../../core/options/exactly-once.js'
 import { DecodedEvent, decodeJsonMessage, jsonCodec } from '../../core/payload/codec.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import type { ContractRules } from '../../core/payload/contract-rules.js';
+import { ValidationOrder } from '../../core/payload/validation-order.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { contractKey } from '../event-contract.js';
 import { assertPattern, cronKey, patternText } from '../metadata/handler-metadata.js';
@@ -363,13 +364,14 @@ export function createDecode(
       ? decodeJsonMessage
       : ({ subject, data, headerText }) => decoder.decode(subject, data, headerText);
   if (contract === undefined) return decode;
+  const order = new ValidationOrder();
   return (message) => {
     const { subject, sequence } = message;
     const read = (value: unknown): unknown => contract.read({ subject, sequence }, value);
     const decoded: unknown = decode(message);
     return decoded instanceof Promise
       ? decoded.then((value: unknown) => readWithin(value, read))
-      : readWithin(decoded, read);
+      : order.keep(readWithin(decoded, read));
   };
 }
 
