@@ -49,7 +49,8 @@ export class AckWaits {
     const { options } = this.setup;
     const { pending } = event;
     const hasWaited = event.ackWaitLeftMs(nowMs) < options.ackWaitMs * (1 - margin / 2);
-    if (hasWaited && this.isAtRisk(event, nowMs) && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
+    if (hasWaited && this.isAtRisk(event, nowMs) && pending?.message.restartAckWait?.() === true)
+      pending.extended(nowMs);
   }
 
   /** Call it after a successful asynchronous run. One that exceeds the ack wait does so whenever it starts. */
