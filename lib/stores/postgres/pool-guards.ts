@@ -46,7 +46,8 @@ function isInDoubt(client: PgClientState): boolean {
   const status = client.getTransactionStatus?.();
   // Between a statement's error and the server's next message, the client is neither ready nor busy.
   const isBusy = client.readyForQuery === false && client._activeQuery !== null;
-  return isBusy || status === 'T' || status === 'E';
+  // During a statement, pg-native reports `null`.
+  return isBusy || (status !== undefined && status !== 'I');
 }
 
 function close(client: PgClientState): void {

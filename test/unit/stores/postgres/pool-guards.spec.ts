@@ -1,0 +1,16 @@
+import { EventEmitter } from 'node:events';
+import { expect, it, vi } from 'vitest';
+import { guardPgPool } from '../../../../lib/stores/postgres/pool-guards.js';
+
+it.each([
+  { state: 'idle', status: 'I', closes: 0 },
+  { state: 'in a transaction', status: 'T', closes: 1 },
+  { state: 'running a statement', status: null, closes: 1 },
+])('a pg-native client that is released while $state is closed $closes times', ({ status, closes }) => {
+  const pool = new EventEmitter();
+  // Unlike pg's own client, it has no `readyForQuery`.
+  const client = { getTransactionStatus: () => status, end: vi.fn(() => Promise.resolve()) };
+  guardPgPool(pool);
+  pool.emit('release', undefined, client);
+  expect(client.end).toHaveBeenCalledTimes(closes);
+});
