@@ -24,7 +24,7 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
   const program = createProgram('retries', 'Lists failed events that wait for a retry, or ends their wait.', io);
   const addCommand = (name: string, description: string): Command =>
     addConnectionFlags(program.command(name).description(description), io)
-      .argument('[sequences...]', 'only these events', (text, all: number[] = []) => [...all, toSequence(text)])
+      .argument('[sequences...]', 'only these events', (text, all?: number[]) => [...(all ?? []), toSequence(text)])
       .option('--subject <subject>', 'only events of this subject', toHandledSubject)
       .option('--key <key>', 'only events with this key of perKey');
 

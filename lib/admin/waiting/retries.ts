@@ -99,7 +99,7 @@ const filterRules = { subject: is.pattern, key: is.text, sequences: is.listOf(is
 const requestRules = { ...filterRules, service: is.required(name) };
 
 function toFilter({ subject = '>', key, sequences }: Api.RetryQuery): (record: RetryRecord) => boolean {
-  const selected = sequences && new Set(sequences);
+  const selected = sequences === undefined ? undefined : new Set(sequences);
   return (record) =>
     covers(subject, record.subject) && record.key === (key ?? record.key) && selected?.has(record.sequence) !== false;
 }

@@ -91,11 +91,12 @@ export class KeyQueues {
   private advance(queue: KeyQueue): void {
     const { waiting, running } = queue;
     if (queue.offered !== undefined || running.size >= queue.concurrency) return;
-    if (waiting.length === 0) {
+    const [next] = waiting;
+    if (next === undefined) {
       if (running.size === 0) this.queues.delete(queue.key);
     } else if (queue.rate?.tryTake(queue) !== false) {
-      queue.offered = waiting.shift() as TrackedEvent;
-      this.setup.offer(queue.offered);
+      queue.offered = waiting.shift();
+      this.setup.offer(next);
     }
   }
 

@@ -154,7 +154,7 @@ export class Runner implements RunHost {
   }
 
   private deadLetterIfRequested(run: Run): boolean {
-    const recorded = this.setup.options.deadLetter && run.event.stored?.record.deadLetterBy;
+    const recorded = this.setup.options.deadLetter === undefined ? undefined : run.event.stored?.record.deadLetterBy;
     const by = this.findRequest(run.message)?.by ?? recorded;
     if (by !== undefined) void this.failureHandler.deadLetterOnRequest(run.event, by).then(() => this.end(run));
     return by !== undefined;

@@ -47,9 +47,8 @@ export class Scheduler implements LimitUser {
     private readonly host: SchedulerHost,
   ) {
     const { lane, perKey, maxInFlight, ackWaitMs } = setup.options;
-    this.keys =
-      perKey &&
-      new KeyQueues({
+    if (perKey !== undefined)
+      this.keys = new KeyQueues({
         ...{ perKey, maxInFlight, ackWaitMs, clock: setup.clock, decode: host.decode },
         createRate: setup.createKeyRate,
         offer: (event) => this.makeReady(event),

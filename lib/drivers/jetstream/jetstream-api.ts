@@ -394,7 +394,10 @@ export class JetStreamApi {
     { timeoutMs = this.timeoutMs, headers }: { timeoutMs?: number; headers?: NatsMessage['headers'] } = {},
   ): Promise<NatsMessage> {
     try {
-      return await this.connection().request(subject, payload, { timeout: timeoutMs, ...(headers && { headers }) });
+      return await this.connection().request(subject, payload, {
+        timeout: timeoutMs,
+        ...(headers !== undefined && { headers }),
+      });
     } catch (cause) {
       const reason = errorText(cause);
       if (hasName(cause, 'PermissionViolationError'))

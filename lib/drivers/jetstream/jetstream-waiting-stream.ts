@@ -127,9 +127,8 @@ export class JetStreamWaitingStream implements WaitingStream {
   }
 
   private async ensure(): Promise<void> {
-    // Without `duplicate_window`, which the options may make too short for a point.
-    const { duplicate_window: _, ...common } = createSingleSubjectConfig(this.options, this.prefix, 'waiting');
-    const config = { ...common, subjects: [`${this.prefix}.>`], max_msgs_per_subject: 2, max_age: maxAgeNs };
+    const common = createSingleSubjectConfig(this.options, this.prefix, 'waiting');
+    const config = { ...common, subjects: [`${this.prefix}.>`], ...limits };
     const found = await this.find();
     if (found === undefined && this.options.streams === 'require')
       throw configurationError("streams: 'require' creates no stream for it", `add ${JSON.stringify(config)}`);
@@ -172,8 +171,8 @@ interface PubAck {
   readonly duplicate?: boolean;
 }
 
-/** Twice the longest step of `backoffMs`. */
-const maxAgeNs = 60 * 86_400_000 * nsPerMs;
+/** The age is twice the longest step of `backoffMs`. The window is the server's, since the options' may be too short. */
+const limits = { max_msgs_per_subject: 2, max_age: 60 * 86_400_000 * nsPerMs, duplicate_window: undefined };
 
 /** Allows for the difference between the clocks of an instance and the server. */
 const dueSoonMs = 2_000;

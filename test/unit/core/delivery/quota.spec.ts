@@ -42,7 +42,8 @@ describe('a handler with rateLimit', () => {
     const parts = [10, 50].map((duration) => new RateLimiterMemory({ keyPrefix: `${duration}s`, points: 0, duration }));
     const union = new RateLimiterUnion(...parts);
     const refusal: unknown = await union.consume('provider').catch((rejection: unknown) => rejection);
-    const reject = (value: unknown) => () => Promise.reject(value as Error);
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- as rate-limiter-flexible does
+    const reject = (value: unknown) => () => Promise.reject(value);
     limiter.fault = reject(refusal);
     await handler.arrive(1);
     await handler.clock.advance(20_000);
