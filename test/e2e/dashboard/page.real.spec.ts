@@ -139,7 +139,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           let runs = 0;
           @Controller()
           class Reports {
-            @StanCron('report.build', '* * * * * *')
+            @StanCron('report.build', '*/5 * * * * *')
             build(): void {
               runs += 1;
             }
@@ -173,7 +173,9 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
             upTo(250).map((id) => ({ customer: `customer-${id}` })),
           );
           for (const subject of ['mail.due', 'ticket.created']) await emitAll(client, subject, upTo(5));
-          await eventually(() => runs > 0, patient);
+          // Stops just after a run. If one came due during the shutdown, the finding would be `offline`.
+          const runsBefore = runs;
+          await eventually(() => runs > runsBefore, patient);
           await reports.close();
           await eventually(
             async () => {
@@ -528,8 +530,8 @@ async function assertAccessible(page: Page): Promise<void> {
 async function startProxy(target: string): Promise<string> {
   const proxy = createServer((incoming, outgoing) => {
     const { method, headers, url = '' } = incoming;
-    if (!/^\/ops(\/|$)/.test(url)) return void outgoing.writeHead(404).end();
-    const forwarded = request(target + url.slice('/ops/'.length), { method, headers, agent: false }, (response) =>
+    if (!/^\/ops([/?]|$)/.test(url)) return void outgoing.writeHead(404).end();
+    const forwarded = request(target + url.replace(/^\/ops\/?/, ''), { method, headers, agent: false }, (response) =>
       response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers)),
     );
     incoming.pipe(forwarded.on('error', () => outgoing.destroy()));
