@@ -3,9 +3,6 @@ import type { ActionResponse } from '../server/api-types.js';
 /** Query parameters. Those that are `undefined` or empty are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>;
 
-/** Below the page, so that no base path has to be configured. */
-const base = new URL(location.origin + location.pathname.replace(/\/?$/, '/api/'));
-
 const timeoutMs = 30_000;
 
 export function toSearch(query: Query): string {
@@ -33,6 +30,8 @@ export class ApiError extends Error {
 }
 
 async function request<Result>(path: string, init: RequestInit): Promise<Result> {
+  // Below the page, so that no base path has to be configured.
+  const base = location.origin + location.pathname.replace(/\/?$/, '/api/');
   // Under helmet's `no-referrer`, some browsers would send `Origin: null`.
   const options: RequestInit = { ...init, referrerPolicy: 'same-origin', signal: AbortSignal.timeout(timeoutMs) };
   const response = await fetch(new URL(path, base), options).catch(() => {
