@@ -61,7 +61,7 @@ module.exports = {
       eventStore,
       folder('core/(options|errors)'),
     ]),
-    only('payload', { path: folder('core/payload') }, [encodedData, folder('core/(payload|options|errors)')]),
+    only('payload', { path: folder('core/payload') }, [clock, encodedData, folder('core/(payload|options|errors)')]),
     only('driver-port', { path: folder('core/driver') }, [
       channelFacts,
       clock,

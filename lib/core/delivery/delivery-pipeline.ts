@@ -78,7 +78,9 @@ export class DeliveryPipeline {
 
   /** Gives up on each hanging run whose event an operator wants dead-lettered, and returns their messages. */
   abandonRequestedRuns(): DriverMessage[] {
-    return this.stalls.findHangingRuns().flatMap(({ run }) => (run && this.runner.abandonIfRequested(run)) ?? []);
+    return this.stalls
+      .findHangingRuns()
+      .flatMap(({ run }) => (run === undefined ? [] : (this.runner.abandonIfRequested(run) ?? [])));
   }
 
   /** Where the next session starts; see the driver port. */

@@ -72,7 +72,9 @@ export class LaneReader {
   private waitFor(reading: Reading | undefined): void {
     if (this.blocking?.reading === reading) return;
     this.blocking?.cancel();
-    this.blocking = reading && {
+    this.blocking = undefined;
+    if (reading === undefined) return;
+    this.blocking = {
       reading,
       cancel: this.setup.clock.after(this.setup.ackWaitMs, () => {
         reading.isSkipped = true;

@@ -145,7 +145,8 @@ export class StallDetector {
       return this.toFailingStall('failing', oldest, forMs, cause);
     }
     const blocking = failing.find((event) => this.scheduler.lanes?.isBlocking(event));
-    const blockedMs = blocking && stalledForMs({ sinceMs: blocking.failure.sinceMs, ackWaitMs }, nowMs);
+    const blockedMs =
+      blocking === undefined ? undefined : stalledForMs({ sinceMs: blocking.failure.sinceMs, ackWaitMs }, nowMs);
     if (blocking === undefined || blockedMs === undefined) return undefined;
     return this.toFailingStall('lane', blocking, blockedMs, ' keeps failing, and blocks the later events of its lane');
   }
