@@ -23,9 +23,9 @@ describe.each([false, true])('the outbox on a pipelined pg client, with prepare:
         await outbox.add(tx, event);
         event.payload.fill(1);
       }
-      expect(sent).toEqual(['BEGIN', 'SELECT']);
+      expect(sent).toEqual(['BEGIN', '+SET', 'SELECT']);
     });
-    expect([sent, commits.count]).toEqual([['BEGIN', 'SELECT', 'SET', '+INSERT', '+COMMIT'], 1]);
+    expect([sent, commits.count]).toEqual([['BEGIN', '+SET', 'SELECT', 'SET', '+INSERT', '+COMMIT'], 1]);
     const payload = Buffer.from([0, 92, 255]);
     expect(await readRows()).toMatchObject(
       [
@@ -116,6 +116,16 @@ describe('the outbox on a pipelined pg client', () => {
     });
     expect(await late).toMatchObject({ code: 'STAN_NO_TRANSACTION' });
     expect(await readIds()).toEqual([]);
+  });
+
+  it('commits if the driver rejects several statements in one query, as pg-native does', async () => {
+    const { store, outbox, pool, readIds } = await open();
+    pool.once('acquire', (client) => {
+      const query = client.query.bind(client);
+      client.query = (text, values) => query({ text, values, queryMode: 'extended' });
+    });
+    await store.transaction((tx) => outbox.add(tx, createEvent('1')));
+    expect(await readIds()).toEqual(['1']);
   });
 
   it('does not keep more than 2 MB of events in memory', async () => {

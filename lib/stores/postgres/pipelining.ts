@@ -28,7 +28,9 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
     private readonly client: Client,
     private readonly toQuery: (...statement: Statement) => unknown[],
   ) {
-    this.begun = client.query(`${begin}; SET LOCAL ${marker} = 'on'`).then(() => void (this.state = 'begun'));
+    // Two queries, because pg-native pipelines only single statements.
+    const replies = [client.query(begin), client.query(`SET LOCAL ${marker} = 'on'`)];
+    this.begun = Promise.all(replies).then(() => void (this.state = 'begun'));
     this.begun.catch(() => undefined);
   }
 
