@@ -54,6 +54,8 @@ export class PipelineHarness {
   decode: (bytes: Buffer) => unknown = decodeJson;
   /** A synchronous handler that replaces the one that the test completes. */
   handleAtOnce: ((data: unknown, delivery: Run) => void) | undefined;
+  /** The limit of `perKey.perSecond`, for every key. */
+  keyRate: Limit | undefined;
   /** Called with each delivery event. */
   onEvent: (event: DeliveryEvent) => void = () => undefined;
 
@@ -82,6 +84,7 @@ export class PipelineHarness {
       getTraceId: () => this.traceId,
       clock: this.clock,
       limits: createLimit && [createLimit(this.clock)],
+      createKeyRate: () => this.keyRate,
     });
   }
 

@@ -93,8 +93,13 @@ export class KeyQueues {
     if (queue.offered !== undefined || running.size >= queue.concurrency) return;
     const [next] = waiting;
     if (next === undefined) {
+      queue.rate?.cancel(queue);
       if (running.size === 0) this.queues.delete(queue.key);
-    } else if (queue.rate?.tryTake(queue) !== false) {
+      return;
+    }
+    // The scheduler drops an event whose ack wait has expired, as in an outage, so it needs no point.
+    const isExpired = next.ackWaitLeftMs(this.setup.clock.nowMs()) <= 0;
+    if (isExpired || queue.rate?.tryTake(queue) !== false) {
       queue.offered = waiting.shift();
       this.setup.offer(next);
     }

@@ -1,6 +1,7 @@
 import { RateLimiterMemory, RateLimiterUnion } from 'rate-limiter-flexible';
 import { describe, expect, it } from 'vitest';
 import { Quota } from '../../../../lib/core/delivery/quota.js';
+import { durableQueue } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { ProblemRegistry } from '../../../../lib/core/problems.js';
 import { PipelineHarness } from '../../../support/pipeline-harness.js';
@@ -155,5 +156,20 @@ describe('a handler with rateLimit', () => {
     expect(started()).toEqual([]);
     expect(limiter.keys).toHaveLength(1);
     expect(problems.list()).toEqual([]);
+  });
+});
+
+describe('a handler with perKey.perSecond', () => {
+  it('spends no points on events whose ack wait expired while they waited', async () => {
+    const { handler: limited, limiter, quota, started } = createLimitedHandler();
+    const handler = new PipelineHarness({ ...durableQueue('sms'), perKey: { key: () => 'acme', perSecond: 1 } });
+    handler.keyRate = quota;
+    for (let sequence = 1; sequence <= 20; sequence += 1) await handler.arrive(sequence);
+    await handler.clock.advance(31_000);
+    await handler.arrive(21);
+    await limited.clock.advance(stepMs);
+    expect(started(handler)).toEqual([1, 21]);
+    expect(handler.eventsOf('deliverySkipped')).toHaveLength(19);
+    expect(limiter.keys.length).toBeLessThanOrEqual(3);
   });
 });
