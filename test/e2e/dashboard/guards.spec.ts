@@ -242,7 +242,7 @@ describe.each(['Express', 'Fastify'] as const)('StanDashboardModule on %s', (ada
         route,
         403,
       ]);
-    const actions = routes.filter(([, method]) => method === 'POST');
+    const actions = [...routes].filter(([, method]) => method === 'POST');
     await eventually(() => expect(dashboard.audit()).toHaveLength(actions.length));
     expect(dashboard.audit()[0]).toMatchObject({
       action: 'dead-letters/replay',
