@@ -38,7 +38,7 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
         const found = await findChannels(channels, options.subject, (what) => unavailable.push(what));
         const lags = found.flatMap(({ subscriptions }) => subscriptions);
         // JetStream shows neither how many instances read, nor one that is too busy to pull.
-        const isUnclear = lags.some((one) => (one.isOffline ? one.unacked > 0 : one.queueGroup !== undefined));
+        const isUnclear = lags.some((one) => (one.isOffline ? one.total > 0 : one.queueGroup !== undefined));
         const reports = isUnclear && isJetStream(options) ? await instances.query() : undefined;
         const code = show(lags, reports?.instances, options, io);
         unavailable.forEach(createUnavailableReporter(io));

@@ -78,10 +78,12 @@ export function correctOffline(
   running: Snapshot['instances'] = [],
 ): SubscriptionFacts {
   const { isOffline, unacked, deliveries } = subscription;
-  if (!isOffline || unacked === 0 || deliveries === undefined) return subscription;
-  const isRead = filterByOwner(running, subscription).some(
-    (one) => findHandler(one, subscription)?.isReceiving === true,
-  );
+  if (!isOffline || deliveries === undefined) return subscription;
+  const isRead = filterByOwner(running, subscription).some((one) => {
+    const handler = findHandler(one, subscription);
+    // A handler may still run after its event was acked.
+    return handler?.isReceiving === true && unacked + handler.running > 0;
+  });
   return isRead ? { ...subscription, isOffline: false, members: 1 } : subscription;
 }
 
