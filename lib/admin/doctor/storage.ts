@@ -38,7 +38,8 @@ export class StorageMonitor {
     api: JetStreamApi,
     { storage, reserved_storage: reserved = 0 }: Account,
   ): Promise<boolean> {
-    const bytes = Math.ceil(storage / nearLimit) - reserved;
+    // nats-server 2.10 adds -1 for each stream without `max_bytes`, and the unsigned sum wraps around.
+    const bytes = Math.ceil(storage / nearLimit) - (Number.isSafeInteger(reserved) ? reserved : 0);
     if (bytes < minProbedBytes) return false;
     const name = 'nestjs-stan-storage-check';
     const config = { name, storage: 'file', max_bytes: bytes, subjects: [name, name], duplicate_window: -1 };
