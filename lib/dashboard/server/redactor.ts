@@ -84,7 +84,7 @@ export class Redactor {
   }
 }
 
-const errorFields = new Set(['message', 'cause', 'stack', 'error', 'finding']);
+const errorFields = new Set(['message', 'cause', 'stack', 'error', 'finding', 'remedy', 'advice']);
 
 /** Secret only as a parameter of a URL. */
 const signatureName = /^(key|sig|auth)$|signature|credential/i;

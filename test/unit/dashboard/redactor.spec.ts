@@ -31,7 +31,8 @@ describe('Redactor', () => {
   ])('hides the secret in %s, in payloads, headers and errors', (url, shown) => {
     expect(redact(`{"url":"${url}","id":1}`)).toBe(`{"url":"${shown}","id":1}`);
     expect(redactor.redactHeaders({ callback: url })).toEqual({ callback: shown });
-    expect(redactor.redactErrors('message', `POST ${url} failed`)).toBe(`POST ${shown} failed`);
+    for (const field of ['message', 'finding', 'remedy', 'advice'])
+      expect(redactor.redactErrors(field, `POST ${url} failed`)).toBe(`POST ${shown} failed`);
   });
 
   it('keeps the digits and whitespace of everything else', () => {
