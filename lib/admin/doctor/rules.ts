@@ -458,7 +458,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   hanging: {
     severity: 'warning',
     title: 'Handler hangs',
-    description: 'A handler has been running for three ack waits on an acked event, such as a parked one.',
+    description: 'A handler has stalled on an acked event, such as a parked one.',
     check: checkHanging,
   },
 

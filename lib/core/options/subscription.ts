@@ -187,8 +187,7 @@ export class StanSubscriptionOptions {
   @ExpectWholeNumber({ min: 1 })
   readonly maxInFlight?: number = 64;
   /**
-   * The maximum number of events that this handler runs at once. Further events wait in the process, while their ack
-   * wait runs.
+   * The maximum number of events that this handler runs at once. Further events wait in the process.
    * Unit: count, 1 to `maxInFlight`.
    * @defaultValue maxInFlight
    */

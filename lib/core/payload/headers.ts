@@ -33,7 +33,7 @@ export interface StanEmitOptions {
   /**
    * Delays delivery. The server holds the event, so it survives this process. With an `id` it replaces a pending event
    * with that id on the same subject, and `ClientStan.cancel()` can cancel it. Unit: milliseconds, from 0. Not with
-   * `at`. Needs JetStream on nats-server 2.12 or later.
+   * `at`. Use JetStream on nats-server 2.14 or later, or the outbox.
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
   readonly delayMs?: number | undefined;
