@@ -70,7 +70,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /**
    * Whether the event becomes a dead letter if this run fails, because `backoffMs` or `maxDeliveries` is used up and no
    * `retry` follows. The handler can then compensate and return. After `false` the event runs again, if need be in one
-   * extra delivery, unless the failure is final. Always false where the outage rule decides (`sparesOutages`).
+   * extra delivery, unless the failure is final. With `sparesOutages` it is false, except in a replay.
    */
   isLastAttempt(): boolean {
     return this.args[0].isLastAttempt();

@@ -45,7 +45,7 @@ const otherNames = new Map([
 
 /**
  * The options of a handler, and a time zone. Unless they are set here, `startAt` is `'new'`, and `sparesOutages`, `lane`,
- * `version`, `inbox` and `singleActive` are off, whatever the server's defaults.
+ * `perKey`, `version`, `inbox` and `singleActive` are off, whatever the server's defaults.
  * @publicApi
  */
 export interface StanCronOptions extends StanSubscriptionOptions {
