@@ -34,6 +34,8 @@ export interface FailingEvent {
   readonly isParked?: true;
   /** When its next delivery is due; negative if it is overdue. Omitted for a hanging event. */
   readonly retryInMs?: number;
+  /** Set if a deferred event has a retry record, so that `retries` can end its wait. */
+  readonly hasRecord?: true;
 }
 
 /** A running instance. Older releases do not report it. */

@@ -2,6 +2,7 @@ import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo } from '../../core/channel-info.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { inParallel } from '../../core/in-parallel.js';
+import { omitRetriedGaps } from '../../core/inbox/retried-versions.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
 import type { DeadLetterQueueOverview, Overview, OverviewQuery } from '../api/overview.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
@@ -41,6 +42,7 @@ export class Doctor {
   private readonly instanceState = new Reusable<InstanceState>();
   private readonly delayedState = new Reusable<DelayedState>();
   private readonly storeState = new Reusable<{ readonly states: StoreState[]; readonly failures: Failures }>();
+  private readonly gapState = new Reusable<StoreState['parked']>();
   private readonly eventTimes: EventTimes;
 
   constructor(
@@ -66,12 +68,13 @@ export class Doctor {
       }),
     ]);
     const outboxes = states.flatMap((state) => state.outboxes ?? []);
+    const parked = states.flatMap((state) => state.parked);
     const snapshot: Snapshot = {
       ...broker,
       ...{ typedFlags, databaseFlags, outboxes },
       unavailable: failures.list.filter(({ source }) => source === 'stream').map(({ name }) => name),
       deadLetters: new Map(queues.map(({ queue, open }) => [queue, open])),
-      parked: states.flatMap(({ parked }) => parked),
+      parked: isConnected ? await this.omitRetried(parked, reuseMs) : parked,
     };
     const isComplete = states.length === stores.length;
     const hasOutbox = isComplete && states.some((state) => state.outboxes !== undefined);
@@ -89,6 +92,14 @@ export class Doctor {
       },
       unavailable: [...failures.list, ...ofStores.list],
     };
+  }
+
+  private async omitRetried(parked: StoreState['parked'], reuseMs: number): Promise<StoreState['parked']> {
+    const gaps = parked.filter(({ version, expected }) => version > expected);
+    const getStream = async (service: string) =>
+      (await this.context.session.connect()).driver.getWaitingStream?.(service);
+    const missing = await this.gapState.get(reuseMs, () => omitRetriedGaps(gaps, getStream, Date.now()));
+    return [...missing, ...parked.filter(({ version, expected }) => version <= expected)];
   }
 
   private async readBrokerSide(reuseMs: number, failures: Failures, readTime: ReadEventTime): Promise<BrokerSide> {

@@ -151,7 +151,15 @@ function describeHanging({ handler = 'its handler', sequence, forMs = 0 }: Faili
   return `event ${sequence} has been running in ${handler} for ${formatAge(forMs)}`;
 }
 
-function adviseOnFailure(snapshot: Snapshot, { service, subject, sequence, canDeadLetter }: FailingEvent): Remedy {
+function adviseOnFailure(snapshot: Snapshot, event: FailingEvent): Remedy {
+  const { service, subject, sequence, canDeadLetter } = event;
+  // `dead-letters add` would take effect only when the backoff ends.
+  if (event.hasRecord === true) {
+    const flags = [formatShellOption('service', service), formatShellOption('subject', subject)];
+    const list = ['nestjs-stan retries list', ...flags, ...(snapshot.typedFlags ?? [])].join(' ');
+    const advice = `fix what the handler depends on, then retry the events${canDeadLetter ? ', or dead-letter them' : ''}`;
+    return { remedy: `${advice}; to list them: ${list}`, advice };
+  }
   if (!canDeadLetter) return { remedy: 'fix the handler, or give it the option deadLetter' };
   const add = deadLetterCommand(subject, service, sequence, getServiceFlags(snapshot, service));
   const start = 'fix what the handler depends on, or if the event itself is bad';

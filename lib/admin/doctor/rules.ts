@@ -473,7 +473,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'info',
     title: 'Events are being retried',
     description: 'Events wait in backoff, or an event has been failing for two minutes and is still being retried.',
-    check: checkRetrying,
+    check: (snapshot) => [...checkRetrying(snapshot), ...checkFailingParked(snapshot, true)],
   },
 
   'missing-version': {
@@ -487,7 +487,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'warning',
     title: 'Parked event fails',
     description: 'The next version of an entity has been parked for a minute, and its handler fails.',
-    check: checkFailingParked,
+    check: (snapshot) => checkFailingParked(snapshot, false),
   },
 
   'dead-letters': {

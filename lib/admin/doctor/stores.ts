@@ -1,5 +1,7 @@
 import { plural } from '../../core/errors/describe.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
+import { parseHandlerTiming } from '../../core/handler-timing.js';
+import { covers } from '../../core/options/subject-patterns.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
 import { formatAge } from '../shared/format.js';
 import type { Observation, Snapshot } from './snapshot.js';
@@ -83,8 +85,16 @@ export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
   );
 }
 
-export function checkFailingParked({ parked = [] }: Snapshot): Observation[] {
-  return oldestPerStream(parked.filter(({ version, expected, attempts }) => version <= expected && attempts > 0)).map(
+/** @param hasBackoff - selects the events of handlers with `backoffMs`, or the others */
+export function checkFailingParked({ parked = [], instances = [] }: Snapshot, hasBackoff: boolean): Observation[] {
+  const backoffs = instances
+    .flatMap(({ timings = [] }) => timings)
+    .filter(({ timing }) => parseHandlerTiming(timing).backoffMs !== undefined);
+  const isWanted = ({ consumer, subject, version, expected, attempts }: Entity): boolean =>
+    version <= expected &&
+    attempts > 0 &&
+    backoffs.some((one) => one.service === consumer && covers(one.subject, subject)) === hasBackoff;
+  return oldestPerStream(parked.filter(isWanted)).map(
     ([{ consumer, subject, stream, key, version, attempts, lastError = '', ageMs }, others]) => ({
       service: consumer,
       subject,

@@ -100,7 +100,7 @@ export class FailureHandler {
     if (retryRecords !== undefined && isLeft && kind !== 'storeUnavailable' && event.source.kind === 'delivered') {
       const retryInMs = this.notBeforeMs(decision) ?? options.ackWaitMs;
       const failures = isCounted ? deliveries : deliveries - 1;
-      await retryRecords.save(event, { failures, error: summarize(error), retryInMs });
+      await retryRecords.save(event, { failures, error: summarize(error), version: run.versionName, retryInMs });
     }
     if (decision.action !== 'retry') {
       // The event store keeps the count of a parked event.

@@ -31,10 +31,10 @@ export class RetryRecords {
   async save(event: TrackedEvent, failure: RecordedFailure): Promise<void> {
     const { stream, clock, options } = this.setup;
     const { subject, sequence, timestampNs, reply: ack = '' } = event.message;
-    const { failures, error, retryInMs } = failure;
+    const { failures, error, version, retryInMs } = failure;
     const nowMs = Math.round(clock.epochMs());
     const record: RetryRecord = {
-      ...{ v: 1, subject, sequence, timestampNs, ack, key: event.key, failures, error },
+      ...{ v: 1, subject, sequence, timestampNs, ack, key: event.key, version, failures, error },
       since: event.stored?.record.since ?? nowMs,
       retryAt: nowMs + Math.round(retryInMs),
       canDeadLetter: options.deadLetter !== undefined,
@@ -83,6 +83,6 @@ interface RetryRecordsSetup {
   readonly warn: (text: string) => void;
 }
 
-type RecordedFailure = Pick<RetryRecord, 'failures' | 'error'> & { readonly retryInMs: number };
+type RecordedFailure = Pick<RetryRecord, 'failures' | 'error' | 'version'> & { readonly retryInMs: number };
 
 const warningIntervalMs = 60_000;

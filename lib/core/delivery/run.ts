@@ -8,6 +8,7 @@ import type { Source } from './sources.js';
 export class Run implements HandlerDelivery {
   headers: ReadonlyMap<string, string> | undefined = undefined;
   waitsFor: string | undefined = undefined;
+  versionName: string | undefined = undefined;
   private thrown: readonly unknown[] = noErrors;
   private prediction: boolean | undefined = undefined;
   private finalMessage: DriverMessage | undefined = undefined;
@@ -116,6 +117,8 @@ export interface HandlerDelivery {
   readonly source: Source;
   /** What the run is waiting for, if that is not the handler's own code. Health names it if the run hangs. */
   waitsFor?: string | undefined;
+  /** Set by the version gate if the run fails, for the retry record. */
+  versionName?: string | undefined;
   /** Aborts when the transport stops waiting for the run. Created on first use. */
   readonly signal: AbortSignal;
   /** True if it was aborted because an operator has dead-lettered the event. Its result and its ack are then ignored. */

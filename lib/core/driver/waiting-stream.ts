@@ -33,6 +33,8 @@ export interface RetryRecord {
   /** The ack subject of the last failed delivery. */
   readonly ack: string;
   readonly key?: string | undefined;
+  /** With the option `version`, the result of `toVersionName()`. */
+  readonly version?: string | undefined;
   /** The failed deliveries that count as attempts. */
   readonly failures: number;
   readonly error: string;

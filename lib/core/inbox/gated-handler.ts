@@ -8,6 +8,7 @@ import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/la
 import type { HandlerDelivery } from '../delivery/run.js';
 import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
+import type { WaitingStream } from '../driver/waiting-stream.js';
 import { MissingEventIdError } from '../errors/delivery.js';
 import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
 import type { EntityVersion, StanEventStore, VersionedEntity } from '../event-store.js';
@@ -44,6 +45,8 @@ export interface GateSetup {
   readonly classifier: FailureClassifier;
   readonly emit: (event: DeliveryEvent | CountingEvent) => void;
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
+  /** Undefined for a service without retry records. */
+  readonly findWaitingStream?: (service: string) => WaitingStream | undefined;
 }
 
 /** Identifies the event, the handler and the entity version. */

@@ -4,6 +4,7 @@ import type { ParkedGap } from '../event-store.js';
 import { PeriodicTask } from '../periodic-task.js';
 import type { GateSetup } from './gated-handler.js';
 import type { ParkedEvents } from './parked-events.js';
+import { omitRetriedGaps, toVersionName } from './retried-versions.js';
 
 /** Every `store.sweepMs`, dispatches parked events that are due, reports gaps that stay open, and prunes old ids. */
 export class ParkedSweeper {
@@ -18,6 +19,8 @@ export class ParkedSweeper {
   private pruning: Promise<void> | undefined;
   /** The age at which each gap is reported next. */
   private readonly reported = new Map<string, number>();
+  /** The gaps whose version was waiting for a retry at the last check. */
+  private retried = new Set<string>();
   private openGaps = 0;
   private nextGapsAtMs = -Infinity;
   private pauseMs: number;
@@ -136,10 +139,16 @@ export class ParkedSweeper {
 
   private async reportGaps(): Promise<void> {
     if (this.gapWarnMs.size === 0) return;
+    const { store, clock, findWaitingStream } = this.setup;
     const now = Date.now();
     const youngest = Math.min(...this.gapWarnMs.values());
-    const gaps = await this.setup.store.gaps([...this.gapWarnMs.keys()], now - youngest);
-    const open = gaps.filter((gap) => now - gap.sinceMs >= this.getWarnMs(gap));
+    const gaps = await store.gaps([...this.gapWarnMs.keys()], now - youngest);
+    const old = gaps.filter((gap) => now - gap.sinceMs >= this.getWarnMs(gap));
+    const missing = await omitRetriedGaps(old, (service) => findWaitingStream?.(service), clock.epochMs());
+    // A retry that ends during the read hides its record, so such a gap is reported only by the next check.
+    const open = missing.filter((gap) => !this.retried.has(gapName(gap)));
+    this.retried = new Set(old.map(gapName));
+    for (const gap of missing) this.retried.delete(gapName(gap));
     this.openGaps = open.length;
     const names = new Set(open.map((gap) => gapName(gap)));
     for (const name of this.reported.keys()) if (!names.has(name)) this.reported.delete(name);
@@ -224,6 +233,6 @@ function randomSlice<Item>(items: readonly Item[], count: number): readonly Item
   return items.slice(from, from + count);
 }
 
-function gapName({ consumer, stream, key, expected }: ParkedGap): string {
-  return JSON.stringify([consumer, stream, key, expected]);
+function gapName(gap: ParkedGap): string {
+  return toVersionName({ ...gap, version: gap.expected });
 }

@@ -7,6 +7,7 @@ import { getEntity, inTransaction } from './gated-handler.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../event-store.js';
 import { ParkedSource } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
+import { toVersionName } from './retried-versions.js';
 import { checkForRoundedKey } from './rounded-keys.js';
 
 /**
@@ -29,7 +30,13 @@ export class VersionGate {
     const { source } = delivery;
     if (source instanceof ParkedSource) return this.handleParked(source, data, delivery);
     const entity = getEntity(this.options, this.handler.service, data, delivery.message);
-    const outcome = await this.applyOrPark(entity, data, delivery);
+    let outcome;
+    try {
+      outcome = await this.applyOrPark(entity, data, delivery);
+    } catch (error) {
+      delivery.versionName = toVersionName(entity);
+      throw error;
+    }
     if (outcome === 'parked') return 'skipped';
     if (outcome === 'stale') {
       const rounded = this.checkKey(entity, data, delivery);

@@ -205,10 +205,11 @@ function parseRecord(event: StoredEvent | undefined): StoredRetry | undefined {
   if (event === undefined) return undefined;
   try {
     const record = JSON.parse(Buffer.from(event.message.data ?? '', 'base64').toString()) as Record<string, unknown>;
-    const { v, ack, subject, error, key = '', deadLetterBy = '', sequence, failures, since, retryAt } = record;
+    const { v, ack, subject, error, key = '', version = '', deadLetterBy = '' } = record;
+    const { sequence, failures, since, retryAt } = record;
     const isValid =
       v === 1 &&
-      [ack, subject, error, key, deadLetterBy].every((text) => typeof text === 'string') &&
+      [ack, subject, error, key, version, deadLetterBy].every((text) => typeof text === 'string') &&
       [sequence, failures, since, retryAt].every((count) => typeof count === 'number' && count >= 0 && count < 8e15) &&
       /^\$JS\.ACK(\.[^\s.*>]+){7,}$/.test(ack as string);
     return isValid ? toStored(event.message.seq, record as unknown as RetryRecord) : undefined;

@@ -53,7 +53,7 @@ export class HandlerFactory {
   ) {
     const { clock, options, events } = context;
     this.waiting = new WaitingStreams(context, problems);
-    // Limiters follow the real clock, so a test harness skips them.
+    // Named limiters follow the real clock, so a test harness skips them.
     for (const [name, limiter] of (clock.realTime === undefined ? options.rateLimiters : undefined) ?? [])
       this.quotas.set(name, new Quota({ name, limiter, clock, problems, log: events.log }));
     if (options.telemetry !== undefined)
@@ -180,6 +180,7 @@ export class HandlerFactory {
       classifier: exceptionClassifier,
       emit: (event: DeliveryEvent | CountingEvent) => events.onDeliveryEvent(this.withPattern(event)),
       storeDeadLetter: (subject: string, deadLetter: DeadLetter) => this.storeDeadLetter(subject, deadLetter),
+      findWaitingStream: (service: string) => this.waiting.find(service),
     };
     return new Gates(setup, handlers, (error) =>
       events.log.error('polling the event store failed; it is retried', error),

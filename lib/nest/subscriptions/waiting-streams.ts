@@ -49,6 +49,10 @@ export class WaitingStreams {
     }
   }
 
+  find(service: string): WaitingStream | undefined {
+    return [...this.streams].find(([handler]) => handler.service === service)?.[1];
+  }
+
   /** The part of a handler's pipeline that depends on the stream. */
   createSetup(handler: SubscribableHandler): Pick<DeliveryPipelineSetup, 'retryRecords' | 'createKeyRate'> {
     const { clock, events } = this.context;
@@ -61,11 +65,10 @@ export class WaitingStreams {
     };
   }
 
-  /** Like other limiters, it is skipped in a test harness. */
   createRate(handler: SubscribableHandler, perSecond: number | undefined, ...key: string[]): Quota | undefined {
     const { clock, events } = this.context;
     const stream = this.streams.get(handler);
-    if (stream === undefined || perSecond === undefined || clock.realTime !== undefined) return undefined;
+    if (stream === undefined || perSecond === undefined) return undefined;
     const limiter = new SlotLimiter(stream, clock, perSecond, [handler.subject, ...key]);
     const { problems } = this;
     return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, log: events.log });

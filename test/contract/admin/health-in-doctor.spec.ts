@@ -105,6 +105,7 @@ contract(
             severity: 'info',
             rule: 'retrying',
             finding: '50 events wait for another attempt (Error: the partner is down)',
+            remedy: expect.stringContaining(`nestjs-stan retries list --service ${service} --subject ${subject}`),
           },
         ]);
         const { out } = await runCommand(t.broker, 'lag', '--subject', subject, '--json');

@@ -238,4 +238,12 @@ describe('findings about a service', () => {
       { finding: 'version 2 of ticket a has been missing for 10m, with 1 event parked behind it' },
     ]);
   });
+
+  it('report a parked event in a backoff as a note', () => {
+    const entity = { consumer: 'orders', subject: 'ticket.a', stream: 'ticket', key: 'a', expected: 1, version: 1 };
+    const parked = [{ ...entity, attempts: 1, parked: 1, ageMs: 600_000 }];
+    const timings = [{ service: 'orders', subject: 'ticket.*', timing: { backoffMs: [3_600_000] } }];
+    const instances = [{ services: ['orders'], timings }];
+    expect(find([], { parked, instances })).toMatchObject([{ severity: 'info', rule: 'retrying' }]);
+  });
 });
