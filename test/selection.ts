@@ -31,7 +31,7 @@ export const slow = {
     'scripts/',
     'secrets',
     'testing/webhooks-page',
-    'testing/stan-test-harness.{clock,jetstream,schedules}',
+    'testing/stan-test-harness.{clock,jetstream,limits,schedules}',
   ]),
   contract: specs('contract', [
     'admin/',

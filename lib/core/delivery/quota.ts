@@ -1,5 +1,5 @@
-import { isDoneWithin } from '../clock.js';
-import type { Clock, ClockTimer } from '../clock.js';
+import { isDoneWithin, realTimeOf } from '../clock.js';
+import type { Clock } from '../clock.js';
 import { errorText, isError } from '../errors/describe.js';
 import { isObject } from '../options/rules.js';
 import type { StanRateLimiter } from '../options/server-and-client.js';
@@ -17,7 +17,7 @@ export class Quota implements Limit {
   /** The handler that may use the point just granted. */
   private holder: LimitUser | undefined;
   private isBusy = false;
-  private timer: ClockTimer | undefined;
+  private cancelTimer: (() => void) | undefined;
   private readonly problemKey: object;
 
   constructor(private readonly setup: QuotaSetup) {
@@ -39,13 +39,13 @@ export class Quota implements Limit {
   cancel(user: LimitUser): void {
     this.waiting.delete(user);
     if (this.waiting.size > 0) return;
-    this.timer?.cancel();
-    this.timer = undefined;
+    this.cancelTimer?.();
+    this.cancelTimer = undefined;
     this.setup.problems.clear(this.problemKey);
   }
 
   private requestNext(): void {
-    if (this.isBusy || this.timer !== undefined || this.waiting.size === 0) return;
+    if (this.isBusy || this.cancelTimer !== undefined || this.waiting.size === 0) return;
     this.isBusy = true;
     void this.consume().then((waitMs) => {
       if (waitMs === undefined) this.grant();
@@ -66,11 +66,10 @@ export class Quota implements Limit {
   }
 
   private wait(ms: number): void {
-    this.timer = this.setup.clock.startTimer(ms, () => {
-      this.timer = undefined;
+    this.cancelTimer = this.setup.clock.after(ms, () => {
+      this.cancelTimer = undefined;
       this.requestNext();
     });
-    this.timer.unref();
   }
 
   /** Resolves with `undefined` if a point was taken, else with the time to wait. Never rejects. */
@@ -78,7 +77,7 @@ export class Quota implements Limit {
     const { name, limiter, clock, problems, log } = this.setup;
     const request = requestPoint(limiter, name);
     try {
-      if (!(await isDoneWithin(responseTimeoutMs, request, clock)))
+      if (!(await isDoneWithin(responseTimeoutMs, request, realTimeOf(clock))))
         throw new Error(`no response within ${responseTimeoutMs} ms`);
       const waitMs = await request;
       if (problems.clear(this.problemKey)) log.log(`the rate limiter "${name}" works again`);

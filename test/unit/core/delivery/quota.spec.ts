@@ -1,4 +1,10 @@
-import { RateLimiterMemory, RateLimiterUnion } from 'rate-limiter-flexible';
+import {
+  BurstyRateLimiter,
+  RateLimiterMemory,
+  RateLimiterUnion,
+  RLWrapperBlackAndWhite,
+  RLWrapperTimeouts,
+} from 'rate-limiter-flexible';
 import { describe, expect, it } from 'vitest';
 import { Quota } from '../../../../lib/core/delivery/quota.js';
 import { durableQueue } from '../../../../lib/core/options/resolve-subscription.js';
@@ -52,6 +58,21 @@ describe('a handler with rateLimit', () => {
     limiter.fault = reject({ ...(refusal as object), day: new Error('Redis is down') });
     await handler.clock.advance(35_000);
     expect(problems.list()).toEqual([expect.stringContaining('Redis is down')]);
+  });
+
+  const allow = (points: number) => new RateLimiterMemory({ points, duration: 3_600 });
+
+  it.each([
+    ['BurstyRateLimiter', () => new BurstyRateLimiter(allow(1), allow(2))],
+    ['RLWrapperBlackAndWhite', () => new RLWrapperBlackAndWhite({ limiter: allow(3) })],
+    ['RLWrapperTimeouts', () => new RLWrapperTimeouts({ limiter: allow(3), timeoutMs: 60_000 })],
+  ])('uses up the points of a %s, and then waits without a problem', async (_name, create) => {
+    const { handler, limiter, problems, started } = createLimitedHandler();
+    const wrapper = create();
+    limiter.fault = () => wrapper.consume('provider');
+    for (let sequence = 1; sequence <= 5; sequence += 1) await handler.arrive(sequence);
+    await handler.clock.advance(20_000);
+    expect([started(), limiter.keys.length, problems.list()]).toEqual([[1, 2, 3], 4, []]);
   });
 
   it('starts one event per point in order, with two requests each however long the backlog is', async () => {

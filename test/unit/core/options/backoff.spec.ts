@@ -1,3 +1,4 @@
+import { RateLimiterMemory, RateLimiterQueue } from 'rate-limiter-flexible';
 import { describe, expect, it } from 'vitest';
 import { broadcast } from '../../../../lib/core/options/broadcast.js';
 import { resolveServerOptions } from '../../../../lib/core/options/resolve-server.js';
@@ -61,6 +62,11 @@ describe('the options of rate limits', () => {
       expect(() => resolveServer({ rateLimiters })).toThrow('each with a method consume()');
     },
   );
+
+  it('rejects a RateLimiterQueue', () => {
+    const provider = new RateLimiterQueue(new RateLimiterMemory({ points: 1, duration: 1 }));
+    expect(() => resolveServer({ rateLimiters: { provider } })).toThrow('each with a method consume()');
+  });
 
   it('rejects rateLimit if events are acked on arrival', () => {
     expect(() => resolveSubscriptionOptions({ rateLimit: 'provider', ackMode: 'onDelivery' }, {})).toThrow(
