@@ -4,7 +4,7 @@
 # Shared by both services.
 x-service: &service
   build: { context: .., dockerfile: infra/Dockerfile }
-  image: nestjs-stan-sample:0.2.0
+  image: nestjs-stan-sample:0.3.0
   depends_on:
     # The broker's image has no shell for a health check; the services wait for it themselves.
     nats-streaming: { condition: service_started }

@@ -1,4 +1,4 @@
-// `node scripts/release.mjs 0.3.0` dates the changelog's "Unreleased" section, sets the version, checks that the package can
+// `node scripts/release.mjs 1.2.3` dates the changelog's "Unreleased" section, sets the version, checks that the package can
 // be packed, commits and tags. Publishing is a separate step: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 const version = process.argv[2];
-if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('expected a version such as 0.2.0');
+if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('expected a version such as 1.2.3');
 if (git('status', '--porcelain') !== '') fail('there are changes that are not committed');
 
 const changelog = join(root, 'CHANGELOG.md');
