@@ -77,6 +77,18 @@ const explainedElsewhere = {
     "[`{ perSecond }`, or a name in `rateLimiters`](../rate-limits.md). An event waits for its point before any transaction starts. Excludes `ackMode: 'onDelivery'`.",
   maxInFlight:
     'The maximum number of unacked events per instance. It affects [ordering](../ordering.md) and [backlogs](delivery.md#backlogs).',
+  queueGroup:
+    'The [queue group](../guide/handling-events.md#queue-groups-and-durables). Avoid `:`, which STAN uses to join durable name and group.',
+  publishOnly:
+    '[Subscribes no handlers](setup.md#the-start), although the app has some. The server opens no session, and health ignores it.',
+  'inbox.consumer': 'The name under which ids are recorded: 1 to 200 characters.',
+  'stream.replicas': 'The [number of servers](../jetstream.md#durability) that store each stream.',
+  'stream.maxAgeMs': 'How long an event is kept, by default forever.',
+  'stream.maxMessages': 'Beyond this count, the oldest events are dropped.',
+  'stream.maxBytes': 'Beyond this size, including headers, the oldest events are dropped.',
+  stream: 'The settings of created streams, [with exceptions](jetstream.md#the-streams-of-a-service).',
+  domain: 'The [JetStream domain](jetstream.md#leaf-nodes-and-accounts), one token of a subject.',
+  stores: 'The event stores of the services.',
   sparesOutages: 'Keeps an [outage](failures.md#outages) from producing dead letters.',
   isOutage:
     'Overrides [what counts as an outage](failures.md#recognizing-an-outage), unless it returns `undefined` or throws.',
