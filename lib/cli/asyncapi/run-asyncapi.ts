@@ -7,6 +7,7 @@ import { describeApp } from '../../asyncapi/create-document.js';
 import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
 import { findBreakingChanges } from '../../asyncapi/find-breaking-changes.js';
 import { AsyncApiError } from '../../core/errors/stores-and-tools.js';
+import { isClass } from '../../core/payload/checkers.js';
 import { failedTo, readDocument } from '../shared/asyncapi-document.js';
 import { acceptConnectionFlags } from '../shared/connection.js';
 import type { CliIo } from '../shared/cli-io.js';
@@ -112,7 +113,7 @@ async function loadModule(file: string, wanted: string | undefined): Promise<{ n
     throw new AsyncApiError(
       `${file} has no export ${wanted ?? 'AppModule'}; it exports ${names.join(', ') || 'nothing'}: name one with --export`,
     );
-  const isPlainFunction = typeof found === 'function' && !/^class\b/.test(Function.prototype.toString.call(found));
+  const isPlainFunction = typeof found === 'function' && !isClass(found);
   return { name, module: isPlainFunction ? await (found as () => unknown)() : found };
 }
 
