@@ -53,6 +53,7 @@ export const nestPatches = {
     why: 'an interceptor such as timeout() can complete while the method is still running',
     ifMissing: 'an event may be retried, or its transaction committed, while its method is still running',
   },
+  /** Also wraps `exceptionFactory` of each ValidationPipe that a handler uses. */
   pipeErrors: {
     target: 'PipesConsumer.apply',
     scope: 'app',
