@@ -30,6 +30,9 @@ export abstract class StanEventStore<Tx = unknown> {
    */
   maxTransactions?(): number;
 
+  /** Describes what is unsafe about the store's set-up, if anything. Logged once, at the start. */
+  getSetupWarning?(): string | undefined;
+
   /** The database's time limit for a transaction, if it has one. */
   transactionLimit?(): Promise<TransactionLimit | undefined>;
 

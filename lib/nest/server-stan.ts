@@ -19,6 +19,7 @@ import { waitForPrepare } from '../core/store-timeout.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { Diagnostics } from './diagnostics/diagnostics.js';
+import { checkStoreSetup } from './diagnostics/store-setup.js';
 import { checkListener, serverEventNames } from './events/event-hub.js';
 import type { StanServerEvents } from './events/event-hub.js';
 import { ServerEvents } from './events/server-events.js';
@@ -193,6 +194,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       await waitForPrepare(checked.store.prepare(), (text) => events.log.warn(text), {
         problems: subscriptions.problems,
       });
+    checkStoreSetup(checked.store ?? subscriptions.factory.batchStore, (text) => events.log.warn(text));
     await driver.connect();
 
     const { clientId } = this.options.connection;

@@ -19,6 +19,7 @@ import type { EncodedEvent } from '../core/publishing/publisher.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store-timeout.js';
 import type { ClientStan } from './client-stan.js';
+import { checkStoreSetup } from './diagnostics/store-setup.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
 import { assertPattern } from './metadata/handler-metadata.js';
 import { SafeLogger } from './log/log.js';
@@ -131,7 +132,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   async onApplicationBootstrap(): Promise<void> {
     if (!this.isEnabled) return;
     await waitForPrepare(this.prepare(), (text) => this.logger.warn(text));
-    const { store, relay, monitor } = this.open();
+    const { eventStore, store, relay, monitor } = this.open();
+    checkStoreSetup(eventStore, (text) => this.logger.warn(text));
     if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRelay) return;
     if (store.warning !== undefined) this.logger.warn(store.warning);
     this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));

@@ -18,9 +18,12 @@ import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, latch, withDeadline } from '../support/wait.js';
 
 const postgres = usePostgres();
-const { adapters } = createLibraries(cleanUpAfterTest);
+const libraries = createLibraries(cleanUpAfterTest);
+const adapters = { ...libraries.adapters, ...libraries.hosts };
 const all = Object.keys(adapters);
 const withKnownPool = all.filter((name) => !name.endsWith('without pool'));
+/** The host's callback lasts as long as a given-up handler, and Drizzle releases the connection only after that. */
+const heldByHandler = 'TransactionHost over Drizzle';
 
 /** Below four, the store uses every connection, so a single leak shows. */
 const max = 3;
@@ -50,7 +53,7 @@ describe('a connection in doubt', () => {
       const failure = new UnfinishedHandlerError('created', 1, 1_000);
       const run = store.transaction(async (tx) => {
         await store.recordInbox(tx, 'orders', 'a', 0);
-        throw failure;
+        throw name === heldByHandler ? withRunningHandler(failure, Promise.resolve()) : failure;
       });
       await expect(run).rejects.toBe(failure);
       await eventually(() => selectOne(sql));
@@ -160,7 +163,7 @@ function declareTests(getUrl: () => Promise<string>): void {
             .then(insert, insert)
             .catch((error: unknown) => error);
           await eventually(async () => (await countStatements(sleep)) === 1, patient);
-          throw failure;
+          throw name === heldByHandler ? withRunningHandler(failure, lateWrite) : failure;
         });
         await expect(withDeadline(run, patient)).rejects.toBe(failure);
         await eventually(async () => (await countStatements(sleep)) === 0);

@@ -1,11 +1,10 @@
 import { Test } from '@nestjs/testing';
-import { Kysely, PostgresDialect } from 'kysely';
 import { MongoClient } from 'mongodb';
 import { once } from 'node:events';
 import { ClientStan, StanModule, StanOutbox } from 'nestjs-stan';
 import type { OutboxStore, StanEventStore } from 'nestjs-stan';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
-import { PostgresEventStore, fromKysely, fromPg } from 'nestjs-stan/postgres';
+import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
 import { runCli } from '../../lib/cli/run-cli.js';
@@ -100,22 +99,6 @@ describe('the outbox on Postgres', () => {
       expect(await readIds(outbox)).toEqual(['2']);
     },
   );
-
-  contract('with a library that hides its pool', (t) => {
-    it('warns at the start only if the option pool is missing', async () => {
-      const { pool } = postgres;
-      const db = new Kysely<object>({ dialect: new PostgresDialect({ pool }) });
-      const warnings: string[][] = [];
-      for (const options of [{ pool }, {}]) {
-        // eslint-disable-next-line @typescript-eslint/no-deprecated -- the form without a pool is under test
-        const store = new PostgresEventStore(fromKysely(db, options), { schema: postgres.schema() });
-        const service = await startServiceApp(t.broker, { options: { service: 'orders', store, outbox: true } });
-        warnings.push(service.log.filter(({ level }) => level === 'warn').map(({ text }) => text));
-        await service.close();
-      }
-      expect(warnings).toEqual([[], [expect.stringContaining('fromKysely() has no option pool')]]);
-    });
-  });
 
   it('names the cause if the pool does not return bytes for bytea, and keeps the event', async () => {
     const schema = postgres.schema();

@@ -18,8 +18,9 @@ import { checkSharedClientId } from './shared-client-id.js';
  * The warnings about set-ups that are allowed but probably a mistake, in the order in which a starting server checks
  * them. A check must not throw, and the start does not wait for it.
  *
- * Three more depend on something other than the start of a server: `old-events` on the first event of a subscription,
- * `service-diagnostics` on `startService()`, and {@link Diagnostics.findProblems} on each health check.
+ * Four more depend on something other than the start of a server: `old-events` on the first event of a subscription,
+ * `store-setup` on the first use of a store, `service-diagnostics` on `startService()`, and
+ * {@link Diagnostics.findProblems} on each health check.
  */
 const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscribe: readonly Check<Connected>[] } = {
   beforeConnect: [

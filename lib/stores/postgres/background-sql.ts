@@ -19,7 +19,7 @@ export class BackgroundSql<Tx> {
 
   get poolGetter(): PoolGetter {
     // eslint-disable-next-line @typescript-eslint/unbound-method -- they are only keys
-    return findPoolGetter(this.sql.transaction, this.sql.query);
+    return findPoolGetter(this.sql.transaction, this.sql.query) ?? (() => undefined);
   }
 
   /** @throws StoreReadOnlyError (STAN_STORE_READ_ONLY) if `mustBeWritable` is set */

@@ -3,7 +3,7 @@ export { PostgresEventStore } from './postgres-event-store.js';
 export { migrateModes } from './postgres-event-store.options.js';
 export type { MigrateMode, PostgresEventStoreOptions } from './postgres-event-store.options.js';
 export type { SqlRow, StanSql } from './adapters/adapter.js';
-export { fromDrizzle } from './adapters/drizzle.js';
+export { fromDrizzle, guardDrizzle } from './adapters/drizzle.js';
 export type { DrizzleDatabaseLike, DrizzleTransactionLike } from './adapters/drizzle.js';
 export { fromKnex } from './adapters/knex.js';
 export type { KnexLike, KnexTransactionLike } from './adapters/knex.js';

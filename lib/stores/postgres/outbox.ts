@@ -40,15 +40,6 @@ export class PostgresOutbox<Tx> implements OutboxStore<Tx> {
       CAST($7 AS bigint), CAST($8 AS bigint), CAST($9 AS bigint), $10, $11) AS text) AS outcome`);
   }
 
-  get warning(): string | undefined {
-    const { hiddenBy } = this.background.poolGetter;
-    if (hiddenBy === undefined) return undefined;
-    return (
-      `${hiddenBy} has no option pool, so the outbox relay waits for a connection while handlers use all of them, ` +
-      'and cannot close a silent one: pass the pg Pool as { pool }'
-    );
-  }
-
   async prepare(): Promise<void> {
     const { schema, migrate } = this.options;
     if (migrate === 'off') return;

@@ -25,8 +25,8 @@ interface PgClient {
 /** Called for each use, because some libraries create their pool late. Returns `undefined` if the pool is not known. */
 export interface PoolGetter {
   (): ConnectionPool | undefined;
-  /** The adapter's name, if its library hides the pool and the option `pool` is not set. */
-  readonly hiddenBy?: string;
+  /** Says what to pass if the store cannot protect the pool. */
+  readonly getWarning?: () => string | undefined;
 }
 
 /** By the adapter's functions, so that an adapter with a wrapped function is not bypassed. */
@@ -41,9 +41,8 @@ export function registerPool<Sql extends Readonly<Record<'transaction' | 'query'
 }
 
 /** Finds the pool of an adapter's functions. */
-export function findPoolGetter(...methods: readonly object[]): PoolGetter {
-  const getter = methods.every((method) => getters.has(method)) ? getters.get(methods[0] ?? {}) : undefined;
-  return getter ?? (() => undefined);
+export function findPoolGetter(...methods: readonly object[]): PoolGetter | undefined {
+  return methods.every((method) => getters.has(method)) ? getters.get(methods[0] ?? {}) : undefined;
 }
 
 /** Returns `undefined` for anything but a `Pool` of pg. */

@@ -118,6 +118,10 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return getMaxTransactions(this.sql.background.poolGetter);
   }
 
+  override getSetupWarning(): string | undefined {
+    return this.sql.background.poolGetter.getWarning?.();
+  }
+
   /** The shortest of the configured timeouts. */
   override async transactionLimit(): Promise<TransactionLimit | undefined> {
     const [shortest] = await readTransactionLimits(this.sql);

@@ -1,9 +1,11 @@
 import { MikroORM } from '@mikro-orm/postgresql';
 import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transactional';
+import type { TransactionalAdapter } from '@nestjs-cls/transactional';
 import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
 import { Global, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { drizzle } from 'drizzle-orm/node-postgres';
+import type { NodePgDatabase } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect } from 'kysely';
 import { ClsModule } from 'nestjs-cls';
@@ -16,10 +18,12 @@ import {
   fromPrisma,
   fromTransactionHost,
   fromTypeOrm,
+  guardDrizzle,
 } from 'nestjs-stan/postgres';
-import type { StanSql } from 'nestjs-stan/postgres';
+import type { SqlRow, StanSql } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
+import type { EntityManager } from 'typeorm';
 import { createPrismaClient } from './prisma-client.mjs';
 
 export type CreateAdapter = (url: string, config?: pg.PoolConfig) => StanSql<unknown> | Promise<StanSql<unknown>>;
@@ -40,7 +44,12 @@ export function createLibraries(onClose: (close: () => Promise<unknown>) => void
     return dataSource;
   };
   /** The host that an app with nestjs-cls injects. */
-  const createHost = async (dataSource: DataSource): Promise<TransactionHost<TransactionalAdapterTypeOrm>> => {
+  const startHost = async <Adapter>(plugin: ClsPluginTransactional): Promise<TransactionHost<Adapter>> => {
+    const app = await NestFactory.createApplicationContext(ClsModule.forRoot({ plugins: [plugin] }), { logger: false });
+    onClose(() => app.close());
+    return app.get(TransactionHost);
+  };
+  const createHost = (dataSource: DataSource): Promise<TransactionHost<TransactionalAdapterTypeOrm>> => {
     const provider = { provide: DataSource, useValue: dataSource };
     const plugin = new ClsPluginTransactional({
       imports: [{ module: DatabaseModule, providers: [provider], exports: [provider] }],
@@ -49,9 +58,17 @@ export function createLibraries(onClose: (close: () => Promise<unknown>) => void
         defaultTxOptions: { isolationLevel: 'READ COMMITTED' },
       }),
     });
-    const app = await NestFactory.createApplicationContext(ClsModule.forRoot({ plugins: [plugin] }), { logger: false });
-    onClose(() => app.close());
-    return app.get(TransactionHost);
+    return startHost(plugin);
+  };
+  const createDrizzleHost = (db: NodePgDatabase): Promise<TransactionHost<DrizzleHostAdapter>> => {
+    const adapter: DrizzleHostAdapter = {
+      connection: db,
+      optionsFactory: () => ({
+        wrapWithTransaction: (_options, work, setTx) => db.transaction((tx) => (setTx(tx), work())),
+        getFallbackInstance: () => db,
+      }),
+    };
+    return startHost(new ClsPluginTransactional({ adapter }));
   };
   const createKysely = (pool: pg.Pool): Kysely<object> =>
     // These plugins change the results of the store's statements too.
@@ -98,8 +115,24 @@ export function createLibraries(onClose: (close: () => Promise<unknown>) => void
       return fromTransactionHost(await createHost(dataSource), fromTypeOrm(dataSource).query);
     },
   };
-  return { adapters, createPool, createDataSource, createHost };
+  /** These differ from the others only in how they get and return connections. */
+  const hosts: Record<string, CreateAdapter> = {
+    'TransactionHost over Drizzle': async (url, config) => {
+      const db = guardDrizzle(drizzle(createPool(url, config)));
+      return fromTransactionHost<never>((await createDrizzleHost(db)) as never, fromDrizzle(db).query);
+    },
+    'TransactionHost with the option pool': async (url, config) => {
+      const dataSource = await createDataSource(url, config);
+      const query = (manager: EntityManager, text: string, values: readonly unknown[]) =>
+        manager.query<SqlRow[]>(text, [...values]);
+      const pool = Reflect.get(dataSource.driver, 'master') as pg.Pool;
+      return fromTransactionHost(await createHost(dataSource), query, { pool });
+    },
+  };
+  return { adapters, hosts, createPool, createDataSource, createHost, createDrizzleHost };
 }
+
+type DrizzleHostAdapter = TransactionalAdapter<NodePgDatabase, unknown, object>;
 
 /** Generous, for a busy machine. */
 const prismaLimits = { timeout: 60_000, maxWait: 20_000 };

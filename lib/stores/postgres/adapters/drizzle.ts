@@ -12,43 +12,62 @@ import { transact } from './transact.js';
  * @publicApi
  */
 export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDatabaseLike<Tx>): StanSql<Tx> {
-  guardPgPool(db.$client);
+  const guarded = guardDrizzle(db);
   const query = async (tx: Tx, text: string, values: readonly unknown[]) => {
     const result = await tx.execute(drizzleQuery(text, values) as never);
     return (Array.isArray(result) ? result : (result as { rows: unknown }).rows) as readonly SqlRow[];
   };
+  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
+    guarded.transaction((tx) => scopeDrizzleClient(tx, getPrimary(db).$client, steps), {
+      isolationLevel: 'read committed',
+    });
   return createAdapter<Tx>(() => wrapPgPool(db.$client), {
-    transaction: (work) => transact((steps) => runInDrizzle(db, steps), work, query),
+    transaction: (work) => transact(begin, work, query),
     query,
   });
 }
 
 /**
- * Drizzle never releases a connection whose BEGIN has failed. So it gets a view of the database whose pool remembers that
- * connection, which is then closed here.
+ * Returns a copy of a Drizzle database whose `transaction()` closes the connection if BEGIN fails. Drizzle 0.45 never
+ * releases it, so one Postgres restart behind PgBouncer can empty the pool. Use the copy for your own transactions, and
+ * give it to the adapter of a `TransactionHost`.
+ * @publicApi
  */
-async function runInDrizzle<Tx extends DrizzleTransactionLike, T>(
-  database: DrizzleDatabaseLike<Tx>,
-  steps: (tx: Tx) => Promise<T>,
-): Promise<T> {
-  // With `withReplicas()`, transactions run on `$primary`.
-  const db = (database as { readonly $primary?: DrizzleDatabaseLike<Tx> }).$primary ?? database;
+export function guardDrizzle<Db extends { readonly $client?: unknown; transaction(...args: never[]): unknown }>(
+  db: Db,
+): Db {
+  guardPgPool(db.$client);
+  if (!isUnguardedDrizzle(db)) return db;
+  const transaction = (work: (tx: unknown) => unknown, config: unknown) => runTransaction(getPrimary(db), work, config);
+  // Own properties, because `withReplicas()` copies only those.
+  return Object.create(Reflect.getPrototypeOf(db), {
+    ...Object.getOwnPropertyDescriptors(db),
+    ...Object.getOwnPropertyDescriptors({ [guardedMark]: true, transaction }),
+  }) as Db;
+}
+
+/** Whether a value is a Drizzle database over a pg `Pool`, and does not come from {@link guardDrizzle}. */
+export function isUnguardedDrizzle(value: unknown): boolean {
+  const db = (value ?? {}) as DrizzleInternals;
+  return wrapPgPool(db.$client) !== undefined && !(guardedMark in db) && getPrimary(db).session?.client === db.$client;
+}
+
+/** Runs Drizzle's `transaction()` on a view whose pool remembers the connection. */
+async function runTransaction(db: DrizzleInternals, work: (tx: unknown) => unknown, config: unknown): Promise<unknown> {
   const pool = db.$client as { connect(): Promise<{ release: (error: unknown) => void }> };
-  const { session } = db as { readonly session?: { readonly client?: unknown } };
   let release: ((error: unknown) => void) | undefined;
   const connect = async (): Promise<unknown> => {
     const client = await pool.connect();
     ({ release } = client);
     return client;
   };
-  const hasPool = session?.client === pool && wrapPgPool(pool) !== undefined;
-  const view = hasPool ? extend(db, { session: extend(session, { client: extend(pool, { connect }) }) }) : db;
-  const run = (tx: Tx): Promise<T> => {
+  const view = extend(db, { session: extend(db.session ?? {}, { client: extend(pool, { connect }) }) });
+  const run = (tx: unknown): unknown => {
     release = undefined;
-    return scopeDrizzleClient(tx, pool, steps);
+    return work(tx);
   };
   try {
-    return await view.transaction(run, { isolationLevel: 'read committed' });
+    return await view.transaction(run, config);
   } catch (error) {
     try {
       release?.(error);
@@ -57,6 +76,20 @@ async function runInDrizzle<Tx extends DrizzleTransactionLike, T>(
     }
     throw error;
   }
+}
+
+/** With `withReplicas()`, transactions run on `$primary`. */
+function getPrimary(db: object): DrizzleInternals {
+  return (db as DrizzleInternals).$primary ?? (db as DrizzleInternals);
+}
+
+const guardedMark = Symbol('guardDrizzle');
+
+interface DrizzleInternals {
+  readonly $client?: unknown;
+  readonly $primary?: DrizzleInternals;
+  readonly session?: { readonly client?: unknown };
+  transaction(work: (tx: unknown) => unknown, config: unknown): Promise<unknown>;
 }
 
 function extend<Base extends object>(base: Base, members: object): Base {

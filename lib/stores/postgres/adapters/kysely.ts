@@ -15,7 +15,8 @@ export function fromKysely<Tx extends KyselyTransactionLike>(
   options: { readonly pool: object },
 ): StanSql<Tx>;
 /**
- * @deprecated Pass the dialect's pg `Pool`: `fromKysely(db, { pool })`.
+ * @deprecated Pass the dialect's pg `Pool`: `fromKysely(db, { pool })`. Without it no connection is closed when in
+ * doubt, and a Postgres restart can crash the process.
  * @publicApi
  */
 export function fromKysely<Tx extends KyselyTransactionLike>(

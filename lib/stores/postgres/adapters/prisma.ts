@@ -3,7 +3,7 @@ import type { SqlRow, StanSql } from './adapter.js';
 import { transact } from './transact.js';
 
 /**
- * Adapter for a `PrismaClient`. Handlers get an interactive transaction.
+ * Adapter for a `PrismaClient`. Handlers get an interactive transaction. With `PrismaPg`, pass its `pool`.
  * @publicApi
  */
 export function fromPrisma<Tx extends PrismaTransactionLike>(
@@ -31,7 +31,7 @@ export interface PrismaTransactionOptions {
   readonly timeout?: number;
   /** How long to wait for a connection. Unit: milliseconds. */
   readonly maxWait?: number;
-  /** The pg `Pool` that was given to `PrismaPg`. With it the store keeps a connection free, and closes silent ones. */
+  /** The pg `Pool` that was given to `PrismaPg`. Without it no connection is kept free, or closed when in doubt. */
   readonly pool?: object;
 }
 

@@ -2,20 +2,30 @@ import { isUnfinished, waitForHandler } from '../../../core/errors/delivery.js';
 import { ignoreErrors } from '../pool-guards.js';
 import { findPoolGetter, registerPool } from '../pools.js';
 import { withoutQueueing } from '../spare-connection.js';
-import { createAdapter } from './adapter.js';
+import { createAdapter, readPoolOption } from './adapter.js';
 import type { StanSql } from './adapter.js';
+import { isUnguardedDrizzle } from './drizzle.js';
 import { guardKyselyConnection } from './kysely-without-pool.js';
 import { transact } from './transact.js';
 
 /**
  * Adapter for a `TransactionHost` of @nestjs-cls/transactional. Providers that inject the host join the transaction
- * implicitly.
+ * implicitly. Over Drizzle, give the host `guardDrizzle(db)`, or a Postgres restart can empty the pool.
  * @param host - must use the event store's database, at READ COMMITTED
  * @param query - runs one statement in the host's `tx`, such as `fromTypeOrm(dataSource).query`
+ * @param options - `pool` is the host's pg `Pool`. Pass it unless `query` is that of an adapter that knows the pool: otherwise
+ *   no connection is kept free, or closed when in doubt.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
-export function fromTransactionHost<Tx>(host: TransactionHostLike<Tx>, query: StanSql<Tx>['query']): StanSql<Tx> {
-  const getPool = findPoolGetter(query);
+export function fromTransactionHost<Tx>(
+  host: TransactionHostLike<Tx>,
+  query: StanSql<Tx>['query'],
+  options: { readonly pool?: object } = {},
+): StanSql<Tx> {
+  const inherited = options.pool === undefined ? findPoolGetter(query) : undefined;
+  const source = inherited ?? readPoolOption(options.pool, 'fromTransactionHost()');
+  const getPool = Object.assign(() => source(), { getWarning: () => checkDrizzle(host) ?? source.getWarning?.() });
   const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
     host.withTransaction(async () => {
       const { tx } = host;
@@ -39,6 +49,20 @@ export function fromTransactionHost<Tx>(host: TransactionHostLike<Tx>, query: St
   const transaction: StanSql<Tx>['transaction'] = (work) =>
     isActive() ? withoutQueueing(() => queued.transaction(work)) : queued.transaction(work);
   return registerPool({ ...queued, transaction }, getPool);
+}
+
+/** Outside a transaction, `tx` is the database that the host was given. */
+function checkDrizzle(host: TransactionHostLike<unknown>): string | undefined {
+  try {
+    if (!isUnguardedDrizzle(host.tx)) return undefined;
+  } catch {
+    // A custom host may have no `tx` outside a transaction.
+    return undefined;
+  }
+  return (
+    'the TransactionHost runs on Drizzle, which never releases a connection whose BEGIN fails, so a Postgres restart can ' +
+    'empty the pool: give the host guardDrizzle(db) instead of db'
+  );
 }
 
 /** @publicApi */

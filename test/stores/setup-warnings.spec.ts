@@ -1,0 +1,73 @@
+import { Controller } from '@nestjs/common';
+import { drizzle } from 'drizzle-orm/node-postgres';
+import { withReplicas } from 'drizzle-orm/pg-core';
+import { StanEventPattern } from 'nestjs-stan';
+import { PostgresEventStore, fromDrizzle, fromTransactionHost, guardDrizzle } from 'nestjs-stan/postgres';
+import type { StanSql } from 'nestjs-stan/postgres';
+import { describe, expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { contract } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
+import { createLibraries } from '../support/postgres/adapters.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { startServiceApp } from '../support/service-app.js';
+
+const postgres = usePostgres();
+const { adapters, hosts, createPool, createDrizzleHost } = createLibraries(cleanUpAfterTest);
+
+const getWarning = <Tx>(sql: StanSql<Tx>): string | undefined => new PostgresEventStore(sql).getSetupWarning();
+
+describe('the set-up warning of a Postgres store', () => {
+  it('is given only by the adapters that do not know their pool', async () => {
+    const warnings: Record<string, string | undefined> = {};
+    for (const [name, create] of Object.entries({ ...adapters, ...hosts }))
+      warnings[name] = getWarning(await create(postgres.url));
+    expect(warnings).toEqual({
+      'Kysely without pool': expect.stringContaining('fromKysely() has no option pool') as string,
+      'Prisma without pool': expect.stringContaining('fromPrisma() has no option pool') as string,
+    });
+  });
+
+  it("asks for the pool if a host's query is the app's own, even if the host has no tx outside a transaction", () => {
+    const host = {
+      get tx(): object {
+        throw new Error('no transaction');
+      },
+      withTransaction: <T>(work: () => Promise<T>) => work(),
+    };
+    const sql = fromTransactionHost(host, () => Promise.resolve([]));
+    expect(getWarning(sql)).toContain('fromTransactionHost() has no option pool');
+  });
+
+  it('asks for guardDrizzle() if a host runs on plain Drizzle, with or without replicas', async () => {
+    const db = drizzle(createPool(postgres.url));
+    const check = async (given: typeof db) =>
+      getWarning(fromTransactionHost<never>((await createDrizzleHost(given)) as never, fromDrizzle(db).query));
+    expect(await check(db)).toContain('guardDrizzle(db)');
+    expect(await check(withReplicas(db, [db]))).toContain('guardDrizzle(db)');
+    expect(await check(guardDrizzle(withReplicas(db, [db])))).toBeUndefined();
+    expect(await check(withReplicas(guardDrizzle(db), [db]))).toBeUndefined();
+  });
+});
+
+contract('a service whose adapter does not know its pool', (t) => {
+  it.each([
+    ['an inbox', true, false],
+    ['an outbox', false, true],
+    ['both', true, true],
+  ])('logs one warning at the start with %s', async (_name, inbox, outbox) => {
+    @Controller()
+    class Listener {
+      @StanEventPattern(fresh('ticket'), inbox ? { inbox: { id: 'header' } } : {})
+      handle(): void {
+        // No event arrives.
+      }
+    }
+    const sql = await adapters['Kysely without pool'](postgres.url);
+    const store = new PostgresEventStore(sql, { schema: postgres.schema() });
+    const options = { service: fresh('orders'), store, outbox };
+    const { log } = await startServiceApp(t.broker, { options, controllers: [Listener] });
+    const warnings = log.filter(({ level }) => level === 'warn').map(({ text }) => text);
+    expect(warnings).toEqual([expect.stringContaining('fromKysely() has no option pool')]);
+  });
+});
