@@ -50,6 +50,10 @@ export async function checkStoreAdmin(store: StanEventStore, stores = [store]): 
     warnings: ['deleted the parked event with version 2 of ticket a'],
   });
   expect((await admin.parked.list()).items).toMatchObject([{ state: 'due', expected: 3, parked: 1 }]);
+  const due = { consumer: service, stream: 'ticket', key: 'a', version: 3 };
+  for (const isUncounted of [true, false, true])
+    await store.transaction((tx) => store.failParked(tx, due, { notBeforeMs: 0, lastError: 'busy', isUncounted }));
+  expect((await admin.parked.list()).items).toMatchObject([{ attempts: 1 }]);
   await expect(admin.parked.skip({ ...entity, key: 'b', upTo: 1 })).rejects.toMatchObject({ code: 'STAN_NOT_FOUND' });
 
   const storeAdmin = stores[0].openAdmin!();
