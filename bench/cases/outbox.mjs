@@ -10,6 +10,7 @@ export default [
       title: 'outbox on Postgres, backlog',
       rows: [{ metric: 'perSecond', baseline: polling, atLeast: 1 }],
       seconds: 14,
+      timeoutSeconds: 180,
       setup: run(kind, 'drainBacklog', (contestant) => ({ relay: getRelay(contestant), count: 8_000 })),
     },
     {

@@ -41,6 +41,11 @@ export class KeyQueues {
     return this.retryAtMs.size > 0;
   }
 
+  /** Whether half a window has been acked since the last round. */
+  get hasManyAcks(): boolean {
+    return this.newAckCount >= windowSize / 2;
+  }
+
   /** Describes what the next round has to write and may read. */
   planRound(): RoundPlan {
     const now = this.clock.nowMs();
@@ -92,13 +97,14 @@ export class KeyQueues {
     this.host.publish(queue.head, (error) => {
       if (error === undefined) this.onAck(name, queue);
       else this.onFailure(queue, error);
-      if (queue.isClosed || this.queues.size === 0 || this.newAckCount >= windowSize / 2) this.host.requestRound();
+      if (queue.isClosed || this.queues.size === 0) this.host.requestRound();
     });
   }
 
   private onAck(name: string, queue: KeyQueue): void {
     this.acked.push(queue.head.ref);
     this.newAckCount += 1;
+    if (this.newAckCount === windowSize / 2) this.host.onManyAcks();
     const next = queue.rest.shift();
     if (next === undefined) this.queues.delete(name);
     else if (!this.host.holdsLease()) queue.isClosed = true;
@@ -125,6 +131,8 @@ interface KeyQueuesHost {
   publish(event: StoredOutboxEvent, done: (error: Error | undefined) => void): void;
   holdsLease(): boolean;
   requestRound(): void;
+  /** Called when `hasManyAcks` becomes true. */
+  onManyAcks(): void;
   /** Milliseconds since 1970. */
   now(): number;
 }

@@ -37,8 +37,8 @@ const failedReadAdvice =
  * One instance of a service at a time holds the lease. The lease only reduces duplicates: two relays that run at once neither
  * lose nor reorder events, because each publishes a key from its oldest stored event on.
  *
- * A round starts every `pollMs` while there is work, every `sweepMs` otherwise, and sooner after a commit or the last ack. In any
- * case the relay first rests after the previous round; see `getRestMs()`.
+ * A round starts every `pollMs` while there is work, every `sweepMs` otherwise, and sooner after a commit or the last ack. The
+ * relay first rests after the previous round, unless half a window has been acked since; see `getRestMs()`.
  */
 export class OutboxRelay {
   /** Why the last round failed, if it did. */
@@ -78,6 +78,7 @@ export class OutboxRelay {
       now: setup.now,
       holdsLease: () => clock.nowMs() < this.leaseUntilMs,
       requestRound: () => this.wake(),
+      onManyAcks: () => this.endRest(),
     };
     this.queues = new KeyQueues(host, clock, setup.maxBytes);
     this.reader = new FairReader(clock, setup.maxBytes);
@@ -130,6 +131,14 @@ export class OutboxRelay {
     this.resetTimer?.();
   }
 
+  /** The rest after a failed round is kept. */
+  private endRest(): void {
+    if (this.failure !== undefined || !this.queues.hasManyAcks) return;
+    this.rest.ms = 0;
+    this.wake();
+    this.resetTimer?.();
+  }
+
   private async run(): Promise<void> {
     while (!this.isStopped) {
       const flushCount = this.flushWaiters.length;
@@ -179,7 +188,7 @@ export class OutboxRelay {
     this.queues.confirm(plan);
     if (!this.isStopped) this.queues.enqueue(result.events);
     if (hasRecovered || plan.refusals.length > 0) setup.onTrouble();
-    return { ...result, removedCount: plan.acked.length, tookMs: clock.nowMs() - startedAtMs };
+    return { ...result, tookMs: clock.nowMs() - startedAtMs };
   }
 
   private async executeRound(round: OutboxRound, plan: RoundPlan, { step }: StoreTimeout): Promise<RoundResult> {
@@ -255,6 +264,7 @@ export class OutboxRelay {
     this.rest = { fromMs: now, ms: result === undefined ? retryMs : getRestMs(result) };
     this.wake(result?.lease === 'free' ? this.setup.sweepMs : pollMs);
     if (this.queues.hasRetries) this.wake(retryMs);
+    this.endRest();
   }
 
   private async sleep(): Promise<void> {
@@ -310,17 +320,15 @@ interface RoundResult {
 }
 
 interface FinishedRound extends RoundResult {
-  readonly removedCount: number;
   readonly tookMs: number;
 }
 
 const idle: RoundResult = { lease: 'free', events: [], hasWork: false };
 
 /**
- * Unless it is working off a backlog, the relay rests for as long as the round took, which caps its load on the database. After
- * a round with several events it rests for at least `pollMs`, so that concurrent commits share the next one.
+ * The relay rests for as long as the round took, which caps its load on the database. After a round with several events it
+ * rests for at least `pollMs`, so that concurrent commits share the next one.
  */
-function getRestMs({ events, removedCount, tookMs }: FinishedRound): number {
-  if (Math.max(events.length, removedCount) >= windowSize / 2) return 0;
+function getRestMs({ events, tookMs }: FinishedRound): number {
   return Math.max(events.length > 1 ? pollMs : minRestMs, Math.min(tookMs, leaseMs / 10));
 }

@@ -117,6 +117,19 @@ describe('the outbox relay', () => {
     expect((await stats()).waiting).toBe(0);
   });
 
+  it('ends its rest after a small round as soon as half a window is acked', async () => {
+    const { clock, sent, inFlight, startRelay, add } = createFixture();
+    for (let n = 0; n < 1_000; n += 1) await add(String(n));
+    startRelay();
+    await clock.advance(0);
+    for (const { done } of inFlight.splice(0, 100)) done();
+    await clock.advance(25);
+    expect(sent).toHaveLength(600);
+    for (const { done } of inFlight.splice(0, 250)) done();
+    await clock.advance(0);
+    expect(sent).toHaveLength(850);
+  });
+
   it('polls an open transaction at most 25 ms apart, and gives up after a minute', async () => {
     const { clock, sent, counts, startRelay, add, settle } = createFixture();
     const relay = startRelay();
