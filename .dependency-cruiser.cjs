@@ -1,7 +1,8 @@
 /** The folders of lib/ and which way imports go (see CONTRIBUTING.md). */
 const folder = (name) => `^lib/${name}/`;
 /** Which everything in core may use; they import only the clock. */
-const clock = '^lib/core/(backoff|clock|fifo|handler-timing|in-parallel|periodic-task|problems|synchronization)\\.ts$';
+const clock =
+  '^lib/core/(backoff|clock|fifo|handler-timing|in-parallel|kept-shapes|periodic-task|problems|synchronization)\\.ts$';
 const encodedData = '^lib/core/encoded-data\\.ts$';
 const eventStore = '^lib/core/(event|outbox)-store\\.ts$';
 /** The port by which a broker's channels are looked at. */

@@ -9,6 +9,7 @@ import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { BatchRun } from '../core/inbox/batch-run.js';
 import type { BatchScope } from '../core/inbox/batch-run.js';
+import { retainShape } from '../core/kept-shapes.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 
 /**
@@ -189,3 +190,5 @@ export const StanTransaction: () => ParameterDecorator = createParamDecorator(
   (_: unknown, execution: ExecutionContext): unknown =>
     execution.switchToRpc().getContext<StanContext>().getTransaction(),
 );
+
+retainShape(new StanContext({} as HandlerDelivery));

@@ -1,7 +1,10 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { isUnfinished } from '../errors/delivery.js';
 import type { StanError } from '../errors/base.js';
-import type { TrackedEvent } from './tracked-event.js';
+import { retainShape } from '../kept-shapes.js';
+import { TrackedEvent } from './tracked-event.js';
+import type { EventOwner } from './tracked-event.js';
+import { delivered } from './sources.js';
 import type { Source } from './sources.js';
 
 /** One run of a handler. A context may outlive its run, as in the ack mode `'manual'`. */
@@ -136,3 +139,5 @@ export interface HandlerDelivery {
    */
   failedWith(error: unknown): void;
 }
+
+retainShape(new Run(new TrackedEvent({} as DriverMessage, delivered, 0.5, {} as EventOwner), undefined, {} as RunHost));

@@ -1,6 +1,7 @@
 import type { Message } from 'node-nats-streaming';
 
 import { afterAtMost, nsPerMs } from '../../core/clock.js';
+import { retainShape } from '../../core/kept-shapes.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
@@ -481,3 +482,7 @@ export class AckEncoder {
     return Buffer.concat([Buffer.from(`PUB ${ackInbox} ${fields.length + sequenceLength}\r\n`), fields]);
   }
 }
+
+/** A message with sequence 1 and a realistic timestamp, which V8 represents differently from a small integer. */
+const example = Buffer.from([0x08, 0x01, 0x28, 0x80, 0x80, 0x90, 0xbb, 0xad, 0xd6, 0xe4, 0xc1, 0x17]);
+retainShape(new StanDriverMessage(new MsgProto(example, 0, example.length), { subject: '', sendAck: () => false }));
