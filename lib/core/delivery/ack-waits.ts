@@ -53,9 +53,14 @@ export class AckWaits {
       pending.extended(nowMs);
   }
 
-  /** Call it after a successful asynchronous run. One that exceeds the ack wait does so whenever it starts. */
+  /**
+   * Call it after a successful asynchronous run. One that exceeds the ack wait does so whenever it starts. With `version`, a
+   * run includes the wait for its predecessor, and the event store keeps a redelivery from running it again.
+   */
   recordRun(tookMs: number): void {
-    if (tookMs < this.setup.options.ackWaitMs) this.slowestRunMs = Math.max(tookMs, this.slowestRunMs * decayPerRun);
+    const { ackWaitMs, version } = this.setup.options;
+    if (tookMs < ackWaitMs && version === undefined)
+      this.slowestRunMs = Math.max(tookMs, this.slowestRunMs * decayPerRun);
   }
 
   /** Extends ack waits until all events are settled, or until `close()`. */

@@ -36,6 +36,14 @@ describe('on a broker that cannot restart an ack wait, a queued event', () => {
     expect(harness.eventsOf('handlerError')).toMatchObject([{ deliveries: 1, next: 'redelivery' }]);
   });
 
+  it('starts late in its ack wait with `version`, whose runs wait for each other across instances', async () => {
+    const version = { stream: 'orders', key: () => 'one', version: () => 0 };
+    const harness = new PipelineHarness({ ...group, concurrency: 1, version });
+    await arriveAll(harness, 2);
+    await finishAfter(harness, 8_000);
+    expect(started(harness)).toEqual([1, 2]);
+  });
+
   it('starts until its ack wait ends if no other instance can receive it', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 10_000, concurrency: 1 });
     await arriveAll(harness, 2);
