@@ -134,10 +134,18 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
 
     await fault(page, 'orders-1', 'Slow').click();
     await pressed(fault(page, 'orders-1', 'Slow'));
-    await ticket.getByRole('button', { name: '×20' }).click();
-    await shows(page.locator('#totals'), /parked [1-9]/);
+    // Two instances that take turns exactly park nothing, so one burst may not be enough.
+    const isParked = async () => /parked\s+[1-9]/.test(await page.locator('#totals').innerText());
+    let version = 0;
+    const isAt = (wanted: number) => new RegExp(`v${wanted}[^]*v${wanted}`);
+    while (!(await isParked())) {
+      await ticket.getByRole('button', { name: '×20' }).click();
+      version += 20;
+      const isOver = async () => (await isParked()) || isAt(version).test(await ticket.innerText());
+      await eventually(isOver, { what: 'an event to be parked, or all to be applied', timeoutMs: 90_000 });
+    }
     await fault(page, 'orders-1', 'Slow').click();
-    await shows(ticket, /v20.*v20/);
+    await shows(ticket, isAt(version));
 
     for (const instance of ['tickets-1', 'tickets-2']) {
       await fault(page, instance, 'Twice').click();
@@ -145,7 +153,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     }
     await ticket.getByRole('button', { name: '×20' }).click();
     await shows(page.locator('#totals'), /stale [1-9]/);
-    await shows(ticket, /v40.*v40/);
+    await shows(ticket, isAt(version + 20));
   });
 
   it('shows how far each service is behind, and that it catches up', async () => {
