@@ -7,7 +7,7 @@ import { parseList, parseText } from '../core/options/parse-settings.js';
 import { isHostName, isLoopback } from '../dashboard/server/access.js';
 import { DashboardApi } from '../dashboard/server/dashboard-api.js';
 import { DashboardServer } from '../dashboard/server/dashboard-server.js';
-import { isRedactableName } from '../dashboard/server/redactor.js';
+import { isRedactableName } from '../admin/shared/redactor.js';
 import { routes } from '../dashboard/server/routes.js';
 import type { Route } from '../dashboard/server/routes.js';
 import { toAdminOptions } from './shared/admin.js';

@@ -3,7 +3,7 @@ import type { StanAdminOptions } from '../admin/index.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { assertKnownNames, isObject } from '../core/options/rules.js';
 import { isHostName } from './server/access.js';
-import { isRedactableName } from './server/redactor.js';
+import { isRedactableName } from '../admin/shared/redactor.js';
 
 /**
  * A Nest guard: a class, which the module instantiates, or an instance.

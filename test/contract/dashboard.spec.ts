@@ -52,6 +52,9 @@ contract(
       expect((await get(`dead-letters?service=${service}&q=hunter2`)).items).toEqual([]);
       expect((await get(`events?subject=${subject}&where=paymentToken=hunter2`)).items).toEqual([]);
 
+      const rejected = await call(dashboard, 'api/schedules/run', { body: { service, subject: '/cb?token=hunter2' } });
+      expect(rejected.body.message).toContain('/cb?token=[redacted]');
+
       state.isFixed = true;
       await call(dashboard, 'api/dead-letters/replay', { body: { service, sequences: [1] } });
       await eventually(() => expect(state.handled).toEqual([[order, 'Bearer hunter2']]));

@@ -9,6 +9,7 @@ import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspe
 import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';
 import { isControlSubject, isInternal, isToolReader } from '../shared/internal-subscriptions.js';
+import { Redactor } from '../shared/redactor.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
 import { checkHealth, findProblems } from './reported-problems.js';
@@ -28,7 +29,7 @@ export function examine(snapshot: Snapshot): Finding[] {
   const found = Object.entries(doctorRules).flatMap(([rule, { severity, title, check }]) =>
     check(snapshot)
       .sort((one, other) => (other.weight ?? 0) - (one.weight ?? 0))
-      .map(({ weight: _, ...finding }) => ({ severity, rule, title, ...finding })),
+      .map(({ weight: _, ...finding }) => ({ severity, rule, title, ...redactUrls(finding) })),
   );
   const named = new Set<string>();
   // Several rules may apply to one event, and the most severe stands for all.
@@ -37,6 +38,13 @@ export function examine(snapshot: Snapshot): Finding[] {
   return (['error', 'warning', 'info'] as const)
     .flatMap((wanted) => found.filter(({ severity }) => severity === wanted))
     .filter(isNew);
+}
+
+const redactor = new Redactor();
+
+/** Findings quote the errors of handlers, and end up in alerts and logs. */
+function redactUrls(found: Observation): Observation {
+  return JSON.parse(JSON.stringify(found, redactor.redactErrors)) as Observation;
 }
 
 interface Rule {

@@ -1,12 +1,12 @@
 import pLimit from 'p-limit';
 import { StanAdmin } from '../../admin/index.js';
 import type { Overview, StanAdminOptions } from '../../admin/index.js';
+import { Redactor } from '../../admin/shared/redactor.js';
 import { isDoneWithin, systemClock } from '../../core/clock.js';
 import type { ActionResponse, DashboardInfo } from './api-types.js';
 import { HttpError } from './http-error.js';
 import { invalidParameter, readParameters } from './parameters.js';
 import type { Input } from './parameters.js';
-import { Redactor } from './redactor.js';
 import { actions, reads } from './routes.js';
 import type { ActionRoute, ReadRoute } from './routes.js';
 import { SharedResults } from './shared-results.js';

@@ -52,20 +52,20 @@ export class DashboardServer {
   async respond(route: Route | undefined, request: DashboardRequest): Promise<DashboardResponse> {
     try {
       const name = route?.slice('api/'.length) ?? '';
-      if (isAction(name)) return toJsonResponse(200, await this.act(name, request));
+      if (isAction(name)) return this.toJsonResponse(200, await this.act(name, request));
       const user = this.admit(request);
       if (route === undefined) throw new HttpError(404, 'STAN_NOT_FOUND', 'the dashboard has no such route');
       if (!route.startsWith('api/')) return await this.serveFile(route, request);
       // Reads are checked too, since the app may allow any origin through CORS.
       assertSameOrigin(request.raw.headers);
-      if (route === 'api/info') return toJsonResponse(200, await this.getInfo(user, request));
+      if (route === 'api/info') return this.toJsonResponse(200, await this.getInfo(user, request));
       const result = await this.api.read(name as ReadRoute, readQuery(request.raw.url ?? ''));
-      return toResponse(200, 'application/json', JSON.stringify(result, this.api.redactor.redactErrors));
+      return this.toJsonResponse(200, result);
     } catch (error) {
       const known = toHttpError(error);
       if (known === undefined) this.options.logger.error(printable(`${route ?? ''} failed: ${errorText(error)}`));
       const { status, code, message } = known ?? internalError;
-      return toJsonResponse(status, { code, message });
+      return this.toJsonResponse(status, { code, message });
     }
   }
 
@@ -101,9 +101,13 @@ export class DashboardServer {
     }
   }
 
+  private toJsonResponse(status: number, body: unknown): DashboardResponse {
+    return toResponse(status, 'application/json', JSON.stringify(body, this.api.redactor.redactErrors));
+  }
+
   /** `user` is null if the request was not authenticated. */
   private audit(action: string, user: string | null, outcome: object): void {
-    this.options.logger.log(printable(JSON.stringify({ action, user, ...outcome })));
+    this.options.logger.log(printable(JSON.stringify({ action, user, ...outcome }, this.api.redactor.redactErrors)));
   }
 
   /** Authenticates the request, or checks its host if nothing does. Returns the user's name. */
@@ -184,10 +188,6 @@ const securityHeaders = {
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
 };
-
-function toJsonResponse(status: number, body: unknown): DashboardResponse {
-  return toResponse(status, 'application/json', JSON.stringify(body));
-}
 
 function toResponse(status: number, type: string, body: string): DashboardResponse {
   const challenge = status === 401 && { 'www-authenticate': 'Basic realm="nestjs-stan", charset="UTF-8"' };

@@ -39,6 +39,15 @@ it('suggests commands that connect to the same server', () => {
   expect(found?.remedy).toBe('nestjs-stan dead-letters list --subject=-dead --driver jetstream');
 });
 
+it('hides the secrets in the URLs that a finding quotes, and keeps the flags of its command', () => {
+  const error = 'POST https://app:hunter2@partner/hook and /cb?token=hunter2';
+  const event = { service: 'hooks', subject: 'due', sequence: 1, deliveries: 1, canDeadLetter: true, error };
+  const state = { channels: [], unavailable: [], deadLetters: new Map(), pauses: new Map() };
+  const [found] = examine({ ...state, failing: [event], typedFlags: ["--servers 'nats://***@nats'"] });
+  expect(found?.finding).toContain('(POST https://app:[redacted]@partner/hook and /cb?token=[redacted])');
+  expect(found?.remedy).toContain("--servers 'nats://***@nats'");
+});
+
 it('reports that losses cannot be detected on a shared stream with limits', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const reader = { isDurable: true, isOffline: false, total: 0, behind: 0, lost: 0, readers: [] };

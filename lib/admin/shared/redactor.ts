@@ -22,7 +22,7 @@ const redacted = '[redacted]';
 export class Redactor {
   private readonly words: readonly string[];
 
-  constructor(moreNames: readonly string[]) {
+  constructor(moreNames: readonly string[] = []) {
     this.words = [...defaultNames, ...moreNames].map(normalizeName);
   }
 
@@ -33,8 +33,11 @@ export class Redactor {
   }
 
   /** A replacer for `JSON.stringify()`. The error of an HTTP client often quotes its URL. */
-  readonly redactErrors = (name: string, value: unknown): unknown =>
-    typeof value === 'string' && errorFields.has(name) ? this.redactUrls(value) : value;
+  readonly redactErrors = (name: string, value: unknown): unknown => {
+    if (!errorFields.has(name)) return value;
+    if (Array.isArray(value)) return value.map((item) => this.redactErrors(name, item));
+    return typeof value === 'string' ? this.redactUrls(value) : value;
+  };
 
   /** In a payload that is not JSON, only URLs are redacted. */
   redactPayload(stored: Buffer): Buffer {
@@ -67,15 +70,21 @@ export class Redactor {
     return result + json.slice(copiedUpTo);
   }
 
-  /** It also reads JSON text, in which PHP escapes "/" and Go "&". A match never includes a quote or half of an escape. */
-  private redactUrls(text: string): string {
-    return text.replace(/:(?:\\?\/){2}(?:[^\s"\\]|\\\/|\\u0026)+/g, (url) =>
-      url
-        .replace(/^(:(?:\\?\/){2}(?:[^/?#:@]*:)?)[^/?#]*@/, `$1${redacted}@`)
-        .replace(/([?&#]|\\u0026)([\w.-]+)=(?:[^&#\\]|\\\/)*/g, (parameter, start: string, name: string) =>
-          this.isSecret(name) || signatureName.test(name) ? `${start}${name}=${redacted}` : parameter,
-        ),
-    );
+  /**
+   * Parameters are found without a scheme, so that relative and nested URLs are covered. It also reads JSON text, in
+   * which PHP escapes "/" and Go "&". A match never includes a quote or half of an escape.
+   */
+  private redactUrls(original: string): string {
+    const text = original.replace(credentials, `$1${redacted}@`);
+    let result = '';
+    let copiedUpTo = 0;
+    for (const { 0: start, 1: name = '', index } of text.matchAll(parameterName)) {
+      if (index < copiedUpTo || !(this.isSecret(name) || signatureName.test(name))) continue;
+      result += text.slice(copiedUpTo, index) + start + redacted;
+      copiedUpTo = parameterValue.lastIndex = index + start.length;
+      if (parameterValue.test(text)) copiedUpTo = parameterValue.lastIndex;
+    }
+    return result + text.slice(copiedUpTo);
   }
 
   private isSecret(name: string): boolean {
@@ -84,7 +93,13 @@ export class Redactor {
   }
 }
 
-const errorFields = new Set(['message', 'cause', 'stack', 'error', 'finding', 'remedy', 'advice']);
+/** A suggested command already has `***` in place of its credentials. */
+const credentials = /(:(?:\\?\/){2}(?!\*{3}@)(?:[^\s"\\/?#:@]*:)?)(?:[^\s"\\/?#]|\\u0026)*@/g;
+const parameterName = /(?:[?&#]|\\u0026)([\w.-]+)=/g;
+/** It ends before the punctuation of the surrounding sentence. */
+const parameterValue = /(?:[^\s"\\&#]|\\\/)*(?:[^\s"\\&#'),;]|\\\/)/y;
+
+const errorFields = new Set(['message', 'cause', 'stack', 'error', 'finding', 'remedy', 'advice', 'warnings']);
 
 /** Secret only as a parameter of a URL. */
 const signatureName = /^(key|sig|auth)$|signature|credential/i;

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Redactor } from '../../../lib/dashboard/server/redactor.js';
+import { Redactor } from '../../../lib/admin/shared/redactor.js';
 
 const redactor = new Redactor(['card_number']);
 const redact = (text: string) => redactor.redactPayload(Buffer.from(text)).toString();
@@ -27,12 +27,16 @@ describe('Redactor', () => {
     ['https://hunter2@host/a@b', 'https://[redacted]@host/a@b'],
     ['https://host:8080/a?id=1&access_token=hunter2&b=2', 'https://host:8080/a?id=1&access_token=[redacted]&b=2'],
     ['https://host/a?X-Amz-Signature=hunter2', 'https://host/a?X-Amz-Signature=[redacted]'],
+    ['/cb?token=hunter2&id=1', '/cb?token=[redacted]&id=1'],
+    ['/login?next=/cb?token=hunter?key=2', '/login?next=/cb?token=[redacted]'],
+    ['(host/cb#access_token=hunter),2);', '(host/cb#access_token=[redacted]);'],
     [String.raw`https:\/\/host\/?a=1\u0026key=hunter\/2`, String.raw`https:\/\/host\/?a=1\u0026key=[redacted]`],
   ])('hides the secret in %s, in payloads, headers and errors', (url, shown) => {
     expect(redact(`{"url":"${url}","id":1}`)).toBe(`{"url":"${shown}","id":1}`);
     expect(redactor.redactHeaders({ callback: url })).toEqual({ callback: shown });
     for (const field of ['message', 'finding', 'remedy', 'advice'])
       expect(redactor.redactErrors(field, `POST ${url} failed`)).toBe(`POST ${shown} failed`);
+    expect(redactor.redactErrors('warnings', [url])).toEqual([shown]);
   });
 
   it('keeps the digits and whitespace of everything else', () => {
