@@ -61,6 +61,8 @@ export interface ReportedHandler {
   readonly handler: string;
   /** Subscribed, and not paused. */
   readonly isReceiving: boolean;
+  /** False if it has failed to resume. */
+  readonly isPaused?: boolean;
   readonly running: number;
   readonly waiting: number;
   readonly failing: number;

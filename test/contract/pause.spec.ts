@@ -244,6 +244,18 @@ contract('pause and resume', (t) => {
     );
   });
 
+  it('is a note in doctor, not an offline service, without a control channel', async () => {
+    const { subject, service, client } = await setUp();
+    const app = await start({ subject, service }, new Recorder());
+    await app.server.pause({ subject });
+    await emitAll(client, subject, upTo(3));
+    const isNote = async () => {
+      const findings = JSON.parse((await command('doctor', '--json')).out).filter((one) => one.service === service);
+      expect(findings).toMatchObject([{ severity: 'info', rule: 'paused', remedy: expect.stringMatching(/^only the/) }]);
+    };
+    await eventually(isNote, { timeoutMs: 30_000 });
+  });
+
   it('lists a control channel of any name under its service, and rejects an unknown one', async () => {
     const { subject, service } = await setUp();
     const control = fresh('switches');

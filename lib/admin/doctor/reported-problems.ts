@@ -1,7 +1,8 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { SubscriptionFacts } from '../../core/channel-info.js';
-import type { ReportedProblem, RunningInstance } from '../../core/failing-events.js';
+import type { ReportedProblem } from '../../core/failing-events.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
+import { filterByOwner } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** Each health problem of a running instance, unless another rule reports it in more detail. */
@@ -25,15 +26,6 @@ export function findProblems({ instances = [] }: Snapshot, subscription: Subscri
   return filterByOwner(instances, subscription)
     .flatMap(({ problems = [] }) => problems)
     .filter(({ service, subject }) => service === getServiceName(subscription) && subject === subscription.subject);
-}
-
-/** Outside a queue group, a subscription belongs to one instance. A durable may keep the id of an earlier one. */
-export function filterByOwner(
-  instances: readonly RunningInstance[],
-  { clientId, isOffline }: SubscriptionFacts,
-): readonly RunningInstance[] {
-  const own = instances.filter((instance) => instance.clientId === clientId);
-  return clientId !== undefined && (own.length > 0 || isOffline) ? own : instances;
 }
 
 /** A health problem is its cause, the last error if there is one, and its remedy, joined by semicolons. */

@@ -13,7 +13,7 @@ import { Redactor } from '../shared/redactor.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
 import { checkHealth, findProblems } from './reported-problems.js';
-import { findPause, isPaused, nearLimit, toKey } from './snapshot.js';
+import { findPause, isPaused, isPausedInBroker, nearLimit, toKey } from './snapshot.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 import {
   checkFailingParked,
@@ -363,6 +363,12 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       const { total } = subscription;
       const pause = findPause(snapshot, subscription);
       if (total === 0 || !isPaused(snapshot, subscription)) return undefined;
+      if (!isPausedInBroker(snapshot, subscription))
+        return {
+          weight: total,
+          finding: `it is paused by the service itself, with ${plural(total, 'event')} to handle`,
+          remedy: 'only the service can end this pause: have it call resume() on its server, or restart it',
+        };
       const by = pause === undefined ? '' : ` by ${pause.by}`;
       const until = pause?.until === undefined ? '' : ` until ${formatTime(pause.until)}`;
       return {
@@ -580,7 +586,8 @@ function perSubscription(check: SubscriptionCheck): Rule['check'] {
 /** True for an offline durable with a backlog, unless a running service has paused the subject. */
 function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
   const { isDurable, isOffline, total } = subscription;
-  return isDurable && isOffline && total > 0 && findPause(snapshot, subscription)?.isHeld !== true;
+  // A pause of the consumer does not show that an instance runs.
+  return isDurable && isOffline && total > 0 && !isPaused(snapshot, { ...subscription, pausedUntil: undefined });
 }
 
 function isIdleOffline(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {

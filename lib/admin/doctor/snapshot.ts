@@ -1,7 +1,7 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import type { StanPause } from '../../core/delivery/pauses.js';
-import type { FailingEvent, RunningInstance } from '../../core/failing-events.js';
+import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/failing-events.js';
 import type { GroupHandlers } from '../../core/group-members.js';
 import type { CronInfo } from '../../core/handler-timing.js';
 import type { OutboxStats } from '../../core/outbox-store.js';
@@ -77,7 +77,32 @@ export function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts)
 }
 
 export function isPaused(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+  return isPausedInBroker(snapshot, subscription) || isPausedInInstance(snapshot, subscription);
+}
+
+/** On the consumer or on a control channel, where `resume` can end the pause. */
+export function isPausedInBroker(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
   return subscription.pausedUntil !== undefined || findPause(snapshot, subscription)?.isHeld === true;
+}
+
+function isPausedInInstance({ instances = [] }: Snapshot, subscription: SubscriptionFacts): boolean {
+  const owners = subscription.isOffline ? filterByOwner(instances, subscription) : [];
+  return owners.some((instance) => findHandler(instance, subscription)?.isPaused === true);
+}
+
+/** Outside a queue group, a subscription belongs to one instance. A durable may keep the id of an earlier one. */
+export function filterByOwner(
+  instances: readonly RunningInstance[],
+  { clientId, isOffline }: SubscriptionFacts,
+): readonly RunningInstance[] {
+  const own = instances.filter((instance) => instance.clientId === clientId);
+  return clientId !== undefined && (own.length > 0 || isOffline) ? own : instances;
+}
+
+export function findHandler({ handlers = [] }: RunningInstance, subscription: SubscriptionFacts): ReportedHandler | undefined {
+  return handlers.find(
+    ({ service, subject }) => subject === subscription.subject && service === getServiceName(subscription),
+  );
 }
 
 /** Identifies a subscription from one snapshot to the next. */

@@ -1,7 +1,7 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { maxReportedPerHandler } from '../../core/failing-events.js';
-import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/failing-events.js';
+import type { FailingEvent } from '../../core/failing-events.js';
 import { parseHandlerTiming } from '../../core/handler-timing.js';
 import { inParallel } from '../../core/in-parallel.js';
 import type {
@@ -15,8 +15,8 @@ import { toPauseEnd } from '../pauses/list-pauses.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import type { ReadEventTime } from './event-times.js';
 import { countFailing, findReported, findStall } from './failing-events.js';
-import { filterByOwner, findProblems } from './reported-problems.js';
-import { findPause, isPaused, toKey } from './snapshot.js';
+import { findProblems } from './reported-problems.js';
+import { filterByOwner, findHandler, findPause, isPaused, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
 
 /**
@@ -85,12 +85,6 @@ export function correctOffline(
     return handler?.isReceiving === true && unacked + handler.running > 0;
   });
   return isRead ? { ...subscription, isOffline: false, members: 1 } : subscription;
-}
-
-function findHandler({ handlers = [] }: RunningInstance, subscription: SubscriptionFacts): ReportedHandler | undefined {
-  return handlers.find(
-    ({ service, subject }) => subject === subscription.subject && service === getServiceName(subscription),
-  );
 }
 
 /** JetStream does not count members, so the instances that have replied are counted. */

@@ -143,10 +143,12 @@ export function StateTag({ row, overview }: { row: SubscriptionRow; overview: Ov
   );
 }
 
-export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; isQuiet?: boolean }): VNode {
+export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; isQuiet?: boolean }): VNode | null {
   const { confirm, run } = useSession();
   const { service, subject } = row;
-  const isPaused = row.state === 'paused' || row.pause !== undefined;
+  const isPaused = row.pause !== undefined;
+  // The service has paused itself, and only it can resume.
+  if (row.state === 'paused' && !isPaused) return null;
   const resume = (): void => run('resume', { service, subject }, () => `${service} has resumed ${subject}.`);
   return (
     <button

@@ -21,7 +21,8 @@ export function describeInstance(
       if (subscription === undefined) return [];
       const { handler, running, waiting } = subscription.load();
       const failing = subscription.listFailingEvents().length;
-      return { service, subject, handler, isReceiving: subscription.isReceiving, running, waiting, failing };
+      const { isReceiving } = subscription;
+      return { service, subject, handler, isReceiving, isPaused: isPaused(subscription), running, waiting, failing };
     }),
     problems: problems
       .flatMap((problem) => (problem.kind === undefined ? attribute(problem.text, handlers) : problem))
@@ -42,6 +43,10 @@ const maxHandlers = 500;
 const maxProblems = 50;
 const maxTextLength = 1_500;
 
+function isPaused(subscription: HandlerSubscription | undefined): boolean {
+  return subscription !== undefined && subscription.state !== 'running' && subscription.resumeError === undefined;
+}
+
 /** Finds the subscription that a problem concerns. Problems quote their subject or rate limiter. */
 function attribute(fullText: string, handlers: readonly DescribedHandler[]): ReportedProblem[] {
   const text = fullText.slice(0, maxTextLength);
@@ -50,10 +55,8 @@ function attribute(fullText: string, handlers: readonly DescribedHandler[]): Rep
     if (stall !== undefined) return [{ text, kind: 'stall', service, subject, sequence: stall.sequence }];
   }
   const named = handlers.filter(({ subject }) => text.includes(`"${subject}"`));
-  // `doctor` reads pauses from the server, and they are no fault.
-  const isPaused = ({ subscription }: DescribedHandler): boolean =>
-    subscription !== undefined && subscription.state !== 'running' && subscription.resumeError === undefined;
-  if (named.some(isPaused)) return [];
+  // A pause is no fault, and has a rule of its own.
+  if (named.some(({ subscription }) => isPaused(subscription))) return [];
   const limited = handlers.filter(
     ({ timing: { rateLimit } }) => rateLimit !== undefined && text.includes(`"${rateLimit}"`),
   );
