@@ -172,6 +172,7 @@ function createContext(options: StanAdminOptions): AdminContext {
   });
   return {
     session,
+    monitoringUrls: toUrls(monitoring ?? []),
     instances: new Instances(session),
     stores: stores.map((store) => {
       if (store.openAdmin !== undefined) return new Store(store.openAdmin(timeoutMs), timeoutMs);

@@ -3,6 +3,7 @@ import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/comm
 import type { StanAdminOptions } from '../admin/index.js';
 import { parseMonitoringUrls, readVariable } from '../core/environment/environment.js';
 import type { StanServerOptions } from '../core/options/server-and-client.js';
+import { isHttpUrls } from '../monitoring/monitoring-options.js';
 import { testEnvironment } from '../nest/module/test-environment.js';
 import type { StanDashboardSettings } from './dashboard-options.js';
 import { DashboardApi } from './server/dashboard-api.js';
@@ -48,14 +49,10 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
     const { servers, driver, connection } = this.app;
     const clusterId = this.app.clusterId as string;
     const isStan = (admin.driver ?? driver) === undefined;
-    const monitoring = isStan ? readVariable(this.env, 'NATS_MONITORING_URL') : undefined;
-    const defaults = {
-      servers,
-      driver,
-      clusterId,
-      connection,
-      monitoring: monitoring && parseMonitoringUrls(monitoring),
-    };
+    const given = readVariable(this.env, 'NATS_MONITORING_URL');
+    const urls = given && parseMonitoringUrls(given);
+    // JetStream works without a monitoring port, so an invalid one is ignored.
+    const defaults = { servers, driver, clusterId, connection, monitoring: isStan || isHttpUrls(urls) ? urls : undefined };
     const entries = [...Object.entries(defaults), ...Object.entries(admin)];
     return {
       ...Object.fromEntries(entries.filter(([, value]) => value !== undefined)),

@@ -116,21 +116,31 @@ describeBrokers(
       await connection.close();
     });
 
-    it('doctor reports a JetStream server whose storage is nearly full, and creates no stream to find out', async () => {
+    it('doctor reports nearly full JetStream storage, or that it could not check, and creates no stream', async () => {
       const folder = mkdtempSync(join(tmpdir(), 'doctor-'));
       onTestFinished(() => rmSync(folder, { recursive: true }));
       const config = join(folder, 'nats.conf');
-      writeFileSync(config, 'jetstream { max_file_store: 2MB }');
+      const viewer = '{ user: viewer, password: a, permissions: { publish: { deny: "$JS.API.STREAM.CREATE.>" } } }';
+      const users = `authorization { users: [{ user: owner, password: a }, ${viewer}] }`;
+      writeFileSync(config, `jetstream { max_file_store: 2MB }\n${users}`);
       const server = await startRealServer({ kind: 'jetstream', args: ['-c', config] });
-      const connection = await connect({ servers: server.url });
+      const connection = await connect({ servers: server.url, user: 'owner', pass: 'a' });
       const { streams } = await jetstreamManager(connection);
       await streams.add({ name: 'tickets', subjects: ['ticket'], max_age: 3_600e9 });
+      const check = async (user: string, ...flags: string[]) => {
+        const io = testIo();
+        const login = ['--servers', server.url, '--driver', 'jetstream', '--user', user, '--password', 'a'];
+        const exitCode = await runDoctor([...login, '--json', ...flags], io);
+        return [exitCode, ...JSON.parse(io.out()).map(({ rule }) => rule)];
+      };
       for (const [count, expected] of [
-        [3, []],
-        [1, ['storage-full']],
+        [3, [0]],
+        [1, [1, 'storage-full']],
       ] as const) {
-        for (let at = 0; at < count; at += 1) await connection.request('ticket', 'x'.repeat(450_000));
-        expect(await findingsOn(server, '--driver', 'jetstream')).toEqual(expected);
+        for (let at = 0; at < count; at += 1) await connection.request('ticket', 'x'.repeat(450_000), { timeout: 30_000 });
+        expect(await check('owner')).toEqual(expected);
+        expect(await check('viewer')).toEqual([0, 'storage-unchecked']);
+        await eventually(async () => expect(await check('viewer', '--monitoring', server.monitoringUrl)).toEqual(expected));
       }
       expect(await streams.names().next()).toEqual(['tickets']);
       await connection.close();

@@ -9,7 +9,7 @@ import type { StanConnectionOptions } from '../../core/options/connection.js';
 export interface StanAdminOptions extends Partial<
   Pick<StanConnectionOptions, 'servers' | 'driver' | 'clusterId' | 'clientId' | 'connection'>
 > {
-  /** The monitoring URLs of all STAN servers. On STAN, whatever reads the broker needs it. */
+  /** The monitoring URLs of all servers. On STAN, whatever reads the broker needs it; on JetStream, the storage check. */
   readonly monitoring?: string | readonly string[] | undefined;
   /** The event stores of the services, for outbox and parked events. */
   readonly stores?: readonly Pick<StanEventStore, 'openAdmin'>[] | undefined;

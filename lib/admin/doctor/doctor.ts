@@ -1,6 +1,7 @@
 import { getServiceName } from '../../core/channel-info.js';
 import type { ChannelInfo } from '../../core/channel-info.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
+import { errorText } from '../../core/errors/describe.js';
 import { inParallel } from '../../core/in-parallel.js';
 import { omitRetriedGaps } from '../../core/inbox/retried-versions.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
@@ -19,7 +20,7 @@ import { GrowthMonitor } from './growth.js';
 import { ProgressMonitor } from './progress.js';
 import { Reusable } from './reusable.js';
 import { examine } from './rules.js';
-import type { Snapshot } from './snapshot.js';
+import type { Snapshot, StorageState } from './snapshot.js';
 import { StorageMonitor } from './storage.js';
 import { correctOffline, describeSubscriptions } from './subscriptions.js';
 import {
@@ -37,7 +38,7 @@ export class Doctor {
   private readonly progress = new ProgressMonitor();
   private readonly growth = new GrowthMonitor();
   private readonly storage: StorageMonitor;
-  private readonly storageState = new Reusable<string[]>();
+  private readonly storageState = new Reusable<StorageState>();
   private readonly scheduleState = new Reusable<Snapshot['schedules']>();
   private readonly instanceState = new Reusable<InstanceState>();
   private readonly delayedState = new Reusable<DelayedState>();
@@ -50,7 +51,7 @@ export class Doctor {
     private readonly indexes: DeadLetterIndexes,
   ) {
     this.eventTimes = new EventTimes(context.session);
-    this.storage = new StorageMonitor(context.session);
+    this.storage = new StorageMonitor(context.session, context.monitoringUrls);
   }
 
   async overview(query: OverviewQuery): Promise<Overview> {
@@ -129,7 +130,7 @@ export class Doctor {
       ]);
       return { ...state, pauses, stuck };
     };
-    const [services, queues, { delayed, count: delayedCount } = {}, schedules, growing, fullStorage] =
+    const [services, queues, { delayed, count: delayedCount } = {}, schedules, growing, storage] =
       await Promise.all([
         ofBroker(readServices),
         inParallel(findDeadLetterChannels(channels), readConcurrency, (channel) =>
@@ -138,11 +139,12 @@ export class Doctor {
         failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
         ofBroker(() => this.scheduleState.get(reuseMs, () => readSchedulesOfOffline(session, channels))),
         ofBroker(async () => this.growth.findGrowing(await session.channels(), channels, readTime)),
-        // A broker that is down is reported by the other sources.
-        this.storageState.get(reuseMs, () => this.storage.findFull()).catch(() => undefined),
+        this.storageState
+          .get(reuseMs, () => this.storage.check(channels))
+          .catch((error: unknown) => ({ full: [], unchecked: `the storage: ${errorText(error)}` })),
       ]);
     return {
-      ...{ server, pauses: new Map(), delayed, delayedCount, schedules, growing, fullStorage, isConnected: true },
+      ...{ server, pauses: new Map(), delayed, delayedCount, schedules, growing, storage, isConnected: true },
       ...services,
       channels: channels.map((channel) => ({
         ...channel,

@@ -13,7 +13,7 @@ import { Redactor } from '../shared/redactor.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
 import { checkHealth, findProblems } from './reported-problems.js';
-import { findPause, isPaused, isPausedInBroker, nearLimit, toKey } from './snapshot.js';
+import { findPause, isPaused, isPausedInBroker, isPausedInInstance, nearLimit, toKey } from './snapshot.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 import {
   checkFailingParked,
@@ -95,6 +95,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(server?.role !== undefined && server.role !== 'Leader', {
         finding: `this server is a ${server?.role ?? ''} of its cluster`,
         remedy: 'only the leader has reliable figures: point --monitoring at it; without a leader nothing is served',
+ advice: 'only the leader has reliable figures: list the monitoring URLs of all servers in NATS_MONITORING_URL',
       }),
   },
 
@@ -138,6 +139,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(server?.state === 'FT_STANDBY', {
         finding: 'this server is the standby of its group',
         remedy: 'point --monitoring at the active server',
+ advice: 'list the monitoring URLs of all servers in NATS_MONITORING_URL',
       }),
   },
 
@@ -149,6 +151,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(server?.storeType === 'MEMORY', {
         finding: 'the server keeps all events in memory',
         remedy: 'a restart loses them: start it with -st FILE --dir <folder on a volume>',
+ advice: "a restart loses them: in the server's configuration, set store to file and dir to a folder on a volume",
       }),
   },
 
@@ -160,6 +163,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(max > 0 && open >= max * fewFilesLeft, {
         finding: `${open} of ${max} files are open`,
         remedy: 'raise the limit of open files (ulimit -n): without a free one the server can store nothing',
+ advice: "raise the limit of open files of the server's process: without a free one it can store nothing",
       }),
   },
 
@@ -171,6 +175,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(maxChannels > 0 && channels >= maxChannels * nearLimit, {
         finding: `${channels} of ${maxChannels} channels are in use`,
         remedy: 'the next new subject may be refused: raise -mc',
+ advice: "the next new subject may be refused: raise max_channels in the server's store_limits",
       }),
   },
 
@@ -195,7 +200,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     title: 'Events about to be lost',
     description: 'A channel is near its limit, and a service has not got its oldest events.',
     check: perSubscription(({ behind, isDurable, lastSent }, channel) => {
-      const { share } = getUsage(channel);
+      const { share, limit } = getUsage(channel);
       // The oldest tenth of the channel is dropped next.
       const oldest = channel.firstSequence + channel.events * (1 - nearLimit) * 0.5;
       if (!isDurable || behind === 0 || share < nearLimit || lastSent >= oldest) return undefined;
@@ -203,6 +208,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         weight: behind,
         finding: `it is ${plural(behind, 'event')} behind, and the channel is at ${percent(share)} of its limit`,
         remedy: 'raise the limit now, then let the service catch up',
+ advice: `raise ${limit} now, then let the service catch up`,
       };
     }),
   },
@@ -213,12 +219,13 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     description: 'A channel uses 80 % of its limit of events or bytes.',
     check: ({ channels }) =>
       channels.flatMap((channel) => {
-        const { share, what } = getUsage(channel);
+        const { share, what, limit } = getUsage(channel);
         return when(share >= nearLimit, {
           subject: channel.subject,
           weight: share,
           finding: `${what}: ${percent(share)} of the limit`,
           remedy: 'beyond it the oldest events are dropped, handled or not: raise the limit',
+ advice: `beyond it the oldest events are dropped, handled or not: raise ${limit}`,
         });
       }),
   },
@@ -276,12 +283,29 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   'storage-full': {
     severity: 'warning',
     title: 'Storage nearly full',
-    description: 'A JetStream account, or a server outside a cluster, uses 80 % of its storage.',
-    check: ({ fullStorage = [] }) =>
-      fullStorage.map((finding) => ({
-        finding,
-        remedy: 'once it is full, every publish is refused: raise the limit, or give streams a max_age or max_bytes',
-      })),
+    description: 'A JetStream account or server uses 80 % of its storage.',
+    check: ({ storage, channels }) => {
+      const [largest] = oncePerStream(channels).sort((one, other) => other.bytes - one.bytes);
+      const start = largest && `, starting with the largest, "${largest.stream ?? largest.subject}"`;
+      return when(storage !== undefined && storage.full.length > 0, {
+        ...(largest !== undefined && { subject: largest.subject }),
+        finding: storage?.full.join('; ') ?? '',
+        remedy:
+          "once it is full, every publish is refused: raise the limit in the server's configuration, or give streams " +
+          `a max_age or max_bytes${start ?? ''}`,
+      });
+    },
+  },
+
+  'storage-unchecked': {
+    severity: 'info',
+    title: 'Storage not checked',
+    description: 'JetStream storage could be nearly full without a `storage-full` finding.',
+    check: ({ storage }) =>
+      when(storage?.unchecked !== undefined, {
+        finding: `could not check ${storage?.unchecked ?? ''}`,
+        remedy: 'list the monitoring URLs of all servers in NATS_MONITORING_URL, and allow $JS.API.INFO',
+      }),
   },
 
   'loss-unknown': {
@@ -429,10 +453,11 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
               subject,
               finding: `their stream deletes these ${what} after some time`,
               remedy: 'give them a stream of their own, without max_age: nats stream edit <stream> --max-age=0s',
+ advice: 'give them a stream of their own, without max_age',
             }
           : {
               subject,
-              finding: `the server deletes these ${what} after ${maxAgeMs > 0 ? 'some time (-ma)' : 'a time without use (-mi)'}`,
+              finding: `the server deletes these ${what} after ${maxAgeMs > 0 ? 'some time (max_age)' : 'a time without use (max_inactivity)'}`,
               remedy: 'exempt the channel: max_age and max_inactivity "0s" in store_limits of the server',
             };
       }),
@@ -586,8 +611,8 @@ function perSubscription(check: SubscriptionCheck): Rule['check'] {
 /** True for an offline durable with a backlog, unless a running service has paused the subject. */
 function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
   const { isDurable, isOffline, total } = subscription;
-  // A pause of the consumer does not show that an instance runs.
-  return isDurable && isOffline && total > 0 && !isPaused(snapshot, { ...subscription, pausedUntil: undefined });
+  const isHeld = findPause(snapshot, subscription)?.isHeld === true || isPausedInInstance(snapshot, subscription);
+  return isDurable && isOffline && total > 0 && !isHeld;
 }
 
 function isIdleOffline(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
@@ -637,13 +662,14 @@ function hasLimits({ limits }: LimitedChannel): boolean {
   return Object.values(limits).some((limit) => limit > 0);
 }
 
-/** A channel's usage of the limit that it is closest to. */
-function getUsage({ events, bytes, limits }: LimitedChannel): { readonly share: number; readonly what: string } {
+/** A channel's usage of the limit that it is closest to, and where that limit is set. */
+function getUsage({ events, bytes, limits, stream }: LimitedChannel): { share: number; what: string; limit: string } {
   const byCount = limits.maxEvents > 0 ? events / limits.maxEvents : 0;
   const bySize = limits.maxBytes > 0 ? bytes / limits.maxBytes : 0;
+  const where = stream === undefined ? "in the server's store_limits" : `of the stream "${stream}"`;
   return byCount >= bySize
-    ? { share: byCount, what: plural(events, 'event') }
-    : { share: bySize, what: formatBytes(bytes) };
+    ? { share: byCount, what: plural(events, 'event'), limit: `max_msgs ${where}` }
+    : { share: bySize, what: formatBytes(bytes), limit: `max_bytes ${where}` };
 }
 
 function percent(share: number): string {

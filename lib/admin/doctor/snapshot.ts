@@ -25,8 +25,7 @@ export interface Snapshot {
   readonly schedules?: ReadonlyMap<string, CronInfo> | undefined;
   /** By how many events a second each backlog grows, if it keeps growing. */
   readonly growing?: ReadonlyMap<string, number> | undefined;
-  /** The JetStream storage that is nearly full. */
-  readonly fullStorage?: readonly string[] | undefined;
+  readonly storage?: StorageState | undefined;
   /** The flags for the commands that remedies suggest. */
   readonly typedFlags?: readonly string[] | undefined;
   readonly databaseFlags?: readonly string[] | undefined;
@@ -54,6 +53,14 @@ export type LimitedChannel = ChannelInfo & {
   /** The inactivity period after which the server deletes the channel; 0 or absent for never. */
   readonly maxIdleMs?: number;
 };
+
+/** JetStream's storage. */
+export interface StorageState {
+  /** A sentence for each storage that is nearly full. */
+  readonly full: readonly string[];
+  /** What could not be checked, and why. */
+  readonly unchecked?: string;
+}
 
 export interface OutboxSnapshot extends OutboxStats {
   readonly service: string;
@@ -85,7 +92,7 @@ export function isPausedInBroker(snapshot: Snapshot, subscription: SubscriptionF
   return subscription.pausedUntil !== undefined || findPause(snapshot, subscription)?.isHeld === true;
 }
 
-function isPausedInInstance({ instances = [] }: Snapshot, subscription: SubscriptionFacts): boolean {
+export function isPausedInInstance({ instances = [] }: Snapshot, subscription: SubscriptionFacts): boolean {
   const owners = subscription.isOffline ? filterByOwner(instances, subscription) : [];
   return owners.some((instance) => findHandler(instance, subscription)?.isPaused === true);
 }

@@ -8,6 +8,7 @@ import type { Store } from './store.js';
 /** What the operations of one `StanAdmin` share. */
 export interface AdminContext {
   readonly session: Session;
+  readonly monitoringUrls: readonly string[];
   readonly instances: Instances;
   readonly stores: readonly Store[];
   readonly view: EventView;

@@ -1,6 +1,7 @@
 import { StanAdmin } from '../../admin/index.js';
 import type { StanAdminOptions, UnavailableSource } from '../../admin/index.js';
 import { describeLeftOut } from '../../admin/shared/failures.js';
+import { isHttpUrls } from '../../monitoring/monitoring-options.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage } from './cli-io.js';
 import { isJetStream, resolveMonitoringUrl, toConnectionOptions } from './connection.js';
@@ -14,8 +15,8 @@ export async function toAdminOptions(flags: ConnectionFlags, io: CliIo): Promise
   return {
     ...{ servers: flags.servers, clusterId: flags.cluster, driver, connection, timeoutMs: flags.timeout },
     ...(flags.clientId !== undefined && { clientId: flags.clientId }),
-    // On JetStream, ignore NATS_MONITORING_URL: it may point to a STAN server that runs alongside.
-    monitoring: isJetStream(flags) ? undefined : resolveMonitoringUrl(flags),
+    // JetStream works without a monitoring port, so none is guessed and an invalid one is ignored.
+    monitoring: isJetStream(flags) && !isHttpUrls(flags.monitoring) ? undefined : resolveMonitoringUrl(flags),
     log: (message) => printMessage(io.stderr, message),
   };
 }

@@ -151,7 +151,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
         .default(cluster, redactSecrets(cluster)),
     )
     .addOption(
-      new Option('--monitoring <urls>', 'comma-separated monitoring URLs of all STAN servers (NATS_MONITORING_URL)')
+      new Option('--monitoring <urls>', 'comma-separated monitoring URLs of all servers (NATS_MONITORING_URL)')
         .argParser(readMonitoring)
         .default(monitoring, monitoring && redactServerUrl(monitoring)),
     );

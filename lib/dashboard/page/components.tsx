@@ -94,16 +94,17 @@ interface TableProps {
   label: string;
   /** A leading `>` aligns a column to the right; a leading `_` shows its title only to screen readers. */
   columns: readonly string[];
-  /** On a phone, each row becomes a block, and a cell shows its `data-label`. */
-  isStacked?: boolean;
   children: ComponentChildren;
 }
 
-/** The wrapper takes focus, so that the keyboard can scroll a table that is wider than the screen. */
-export function Table({ label, columns, isStacked = false, children }: TableProps): VNode {
+/**
+ * On a phone, each row becomes a block, and a cell shows its `data-label`. The wrapper takes focus, so that the keyboard
+ * can scroll a table that is wider than the screen.
+ */
+export function Table({ label, columns, children }: TableProps): VNode {
   return (
     <div class="scroll" tabIndex={0} role="group" aria-label={label}>
-      <table class={isStacked ? 'stacked' : undefined}>
+      <table class="stacked">
         <thead>
           <tr>
             {columns.map((column) => (

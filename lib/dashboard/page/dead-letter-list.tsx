@@ -170,13 +170,13 @@ function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Que
       <td class="mono">{item.subject === '' ? '–' : `${item.subject} #${item.eventSequence}`}</td>
       {isInGroup ? (
         <>
-          <td class="mono cut id">{item.eventId ?? '–'}</td>
-          <td class="num">{formatNumber(item.deliveries)}</td>
+          <td class="mono cut id line">{item.eventId ?? '–'}</td>
+          <td class="num" data-label="Deliveries">{formatNumber(item.deliveries)}</td>
           <td class="num">{formatBytes(item.bytes)}</td>
         </>
       ) : (
         <>
-          <td class="cut fill" title={error}>
+          <td class="cut fill line" title={error}>
             {item.state === 'open' ? (
               <a href={href('dead-letters', { ...queue, group: item.group, sequence: item.sequence })}>{error}</a>
             ) : (

@@ -2,6 +2,7 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
 import type { Finding, Overview, ServiceLag } from '../../admin/api/overview.js';
+import { getControlSubject } from '../../core/options/service.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { Tag } from './components.js';
 import { capitalize, formatCount, formatError, formatNumber, formatTime } from './format.js';
@@ -11,8 +12,8 @@ import { useSession } from './session.js';
 import { useResource } from './use-resource.js';
 
 const maxShownFindings = 6;
-/** These notes explain a row that is red or yellow. Other notes are folded away. */
-const shownNotes = ['retrying', 'stopped'];
+/** These notes explain a red or yellow row, or qualify the headline. Other notes are folded away. */
+const shownNotes = ['retrying', 'stopped', 'storage-unchecked'];
 
 export function Findings({ findings }: { findings: readonly Finding[] }): VNode | null {
   const [isExpanded, setExpanded] = useState(false);
@@ -106,7 +107,7 @@ function FindingItem({ group: [finding, ...others] }: { group: FindingGroup }): 
 
 type Link = [label: string, href: string] | undefined;
 
-/** A finding about the server's configuration has no repair in the page. */
+/** The page cannot change a server's settings, so such a finding leads to what they affect. */
 function getLink(finding: Finding, overview: Overview | undefined): Link {
   const { rule, service, subject, event } = finding;
   if (rule.startsWith('outbox')) return ['Open outbox', href('waiting', { service })];
@@ -117,6 +118,12 @@ function getLink(finding: Finding, overview: Overview | undefined): Link {
   const row =
     rows.find((one) => one.subject === subject) ?? (subject !== undefined || rows.length === 1 ? rows[0] : undefined);
   if (row !== undefined) return ['Open subscription', href('subscription', { service, subject: row.subject })];
-  const name = service ?? subject;
-  return name === undefined ? undefined : ['Show subscriptions', href('', { q: name })];
+  const queue = overview?.deadLetters.find((one) => one.queue === subject);
+  if (queue !== undefined) return ['Open dead letters', href('dead-letters', { ...toQueue(queue) })];
+  // A link to an empty list would be a dead end. A control channel leads to its service.
+  const shown = overview?.subscriptions.find((one) =>
+    service === undefined ? [one.subject, getControlSubject(one.service)].includes(subject ?? '') : one.service === service,
+  );
+  const q = service === undefined && shown?.subject === subject ? subject : shown?.service;
+  return q === undefined ? undefined : ['Show subscriptions', href('', { q })];
 }

@@ -30,7 +30,6 @@ export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
           <Table
             label={`Services of event ${sequence}`}
             columns={['Service', 'State', 'Details', '_Actions']}
-            isStacked
           >
             {services.map((at, index) => (
               <ServiceRow event={event} at={at} key={index} />

@@ -89,7 +89,6 @@ function Subscription({
           <Table
             label="Table of instances"
             columns={['Instance', 'Handler', '>Running', '>Waiting', '>Failing']}
-            isStacked
           >
             {instances
               .toSorted((a, b) => a.clientId.localeCompare(b.clientId))
@@ -190,7 +189,6 @@ function FailingEvents({ row: { service, failing = 0, failingEvents = [] } }: { 
         <Table
           label="Table of failing events"
           columns={['Event', 'Error', '>Attempt', 'Next try', '_Actions']}
-          isStacked
         >
           {failingEvents.map((event) => {
             const { subject, sequence, state, error, deliveries, maxDeliveries, retryAt } = event;
@@ -248,7 +246,7 @@ function LatestEvents({ service, subject }: { service: string; subject: string }
           items.length === 0 ? (
             <Empty title="No events are stored" />
           ) : (
-            <Table label="Table of latest events" columns={['Event', 'Stored', 'State', 'Payload']} isStacked>
+            <Table label="Table of latest events" columns={['Event', 'Stored', 'State', 'Payload']}>
               {items.map((event) => {
                 const { sequence, storedAt, payload, deadLetters } = event;
                 const at = event.services.find((one) => one.service === service);

@@ -58,7 +58,7 @@ export function Subscriptions({ overview, filter }: { overview: Overview; filter
         {rows.length === 0 ? (
           <NoSubscriptions overview={overview} />
         ) : (
-          <Table label="Table of subscriptions" columns={info.readOnly ? columns : [...columns, '_Actions']} isStacked>
+          <Table label="Table of subscriptions" columns={info.readOnly ? columns : [...columns, '_Actions']}>
             {(isExpanded ? rows : first).map((row) => (
               <Row row={row} overview={overview} key={row.key} />
             ))}

@@ -120,7 +120,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
             <>
               <Unavailable sources={unavailable} />
               {items.length > 0 && (
-                <Table label={`Table: ${title}`} columns={columns} isStacked>
+                <Table label={`Table: ${title}`} columns={columns}>
                   {items.map((item) => (
                     <Row item={item} isRepeated={countEarlier(item) > 0} key={getRowKey(item)} />
                   ))}
