@@ -28,8 +28,8 @@ export function launchChromium(): Promise<Browser> {
   return retryStart('Chromium', () => chromium.launch({ executablePath, args: flags, headless: true }));
 }
 
-/** Waits until the element's text, with whitespace collapsed, matches. */
+/** Waits until the element's text, with whitespace collapsed, matches. The dashboard may reuse a reply for 30 s. */
 export async function shows(element: Locator, text: RegExp): Promise<void> {
   const check = async () => expect((await element.innerText()).replace(/\s+/g, ' ')).toMatch(text);
-  await eventually(check, { what: `the page to show ${text.source}`, timeoutMs: 30_000, intervalMs: 50 });
+  await eventually(check, { what: `the page to show ${text.source}`, timeoutMs: 60_000, intervalMs: 50 });
 }

@@ -18,15 +18,15 @@ export function RetryRow({ item }: { item: RetryItem }): VNode {
       <td class="mono">
         <a href={href('find', { subject, sequence })}>{name}</a>
       </td>
-      <td class="mono cut id" title={key}>
+      <td class={`mono cut id ${key === undefined ? 'optional' : ''}`} title={key}>
         {key ?? '–'}
       </td>
-      <td class="wrap">
+      <td class="wrap line">
         {deadLetterBy !== undefined && <Tag tone="warning">Given up by {deadLetterBy}</Tag>}
         <span class="clamp dim small">{error}</span>
       </td>
-      <td class="num">{formatNumber(failures)}</td>
-      <td>{overdueMs > 0 ? `${formatDuration(overdueMs)} overdue` : `in ${formatDuration(-overdueMs)}`}</td>
+      <td class="num" data-label="Failures">{formatNumber(failures)}</td>
+      <td data-label="Next try">{overdueMs > 0 ? `${formatDuration(overdueMs)} overdue` : `in ${formatDuration(-overdueMs)}`}</td>
       {!info.readOnly && (
         <td class="num">
           <button class="quiet" aria-label={`Retry ${name}`} onClick={retry}>

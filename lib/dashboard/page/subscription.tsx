@@ -170,20 +170,25 @@ const runResults: Partial<Record<EventState, readonly [Tone, string]>> = {
   'dead-lettered': ['error', 'Failed'],
 };
 
-function FailingEvents({ row: { service, failing = 0, failingEvents = [] } }: { row: SubscriptionRow }): VNode | null {
+function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
+  const { service, failing = 0, failingEvents = [] } = row;
   const { info, confirm } = useSession();
   if (failing === 0) return null;
   const shown = (
+    <>
     <span class="dim small">
       {failingEvents.length} of {formatNumber(failing)}
     </span>
+    {info.driver === 'jetstream' && row.backoffMs !== undefined && (
+      <a class="button" href={href('waiting', { service, subject: isPattern(row.subject) ? undefined : row.subject })}>Open retries</a>
+    )}
+    </>
   );
   return (
     <Card title="Failing and waiting events" aside={shown}>
       {failingEvents.length === 0 ? (
         <Empty title="These events wait in backoff">
-          They failed before the running instances started. <a href={href('waiting', {})}>Waiting</a> shows their
-          errors.
+          They failed before the running instances started. The list of retries shows their errors.
         </Empty>
       ) : (
         <Table

@@ -93,7 +93,7 @@ contract(
         failures += 1;
         throw new Error('the partner is down');
       };
-      const controllers = [listenerFor(subject, { backoffMs: [3_600_000] }, handle)];
+      const controllers = [listenerFor(subject, { backoffMs: [3_600_000], ackWaitMs: 600_000 }, handle)];
       const startInstance = (clientId: string) =>
         startServiceApp(t.broker, { options: { service, clientId }, controllers });
       await startInstance(fresh('a'));

@@ -55,7 +55,7 @@ contract(
         const { out } = await runCommand(t.broker, 'schedules', 'list', '--service', service);
         expect(out).toMatch(/0 0 1 1 \* \(UTC\).*\(manual\) +dead-lettered: no template/);
       }, patiently);
-    }, 60_000);
+    });
 
     it('lists a job that is stopped or switched off, and runs it once its service is back', async () => {
       const { service, subject, job, start, admin, expectListed } = createJob();
@@ -67,7 +67,7 @@ contract(
       await start({ schedules: { [subject]: false } });
       await expectListed({ state: 'off', lastRun: { state: 'handled' } });
       expect(job.runs).toEqual([dueAt]);
-    }, 60_000);
+    });
 
     it('publishes nothing for an unknown key, another service, or a subject without a schedule', async () => {
       const { service, subject, start, admin } = createJob();

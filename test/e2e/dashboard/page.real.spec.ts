@@ -19,7 +19,7 @@ import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { eventually, quietFor } from '../../support/wait.js';
 
-const patient = { timeoutMs: 30_000 };
+const patient = { timeoutMs: 60_000 };
 const html = '<img src=x onerror="document.title=1"><b>bold</b>';
 
 describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), () => {
@@ -34,6 +34,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
   async function open(url: string): Promise<Page> {
     const context = await browser.newContext({ viewport: { width: 1360, height: 900 } });
     cleanUpAfterTest(() => context.close());
+    context.setDefaultTimeout(patient.timeoutMs);
     const page = await context.newPage();
     const errors: string[] = [];
     page.on('pageerror', (error) => errors.push(error.message));
@@ -154,29 +155,33 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           cleanUpAfterTest(() => clearInterval(timer));
           await start(
             'hooks',
-            listenerFor('webhook.due', { backoffMs: [3_600_000] }, fail('the partner responded with 503')),
+            listenerFor('webhook.due', { backoffMs: [3_600_000], ackWaitMs: 600_000 }, fail('the partner responded with 503')),
           );
           const rateLimiters = { provider: { consume: fail('Redis is down') } };
           await start(
             'mail',
-            listenerFor('mail.due', { rateLimit: 'provider' }, () => 0),
+            listenerFor('mail.due', { rateLimit: 'provider', ackWaitMs: 600_000 }, () => 0),
             { rateLimiters },
           );
           await start(
             'orders',
             listenerFor('ticket.created', { ackMode: 'manual', ackWaitMs: 1_000 }, () => 0),
           );
-          const reports = await start('reports', Reports);
           await emitAll(
             client,
             'webhook.due',
             upTo(250).map((id) => ({ customer: `customer-${id}` })),
           );
           for (const subject of ['mail.due', 'ticket.created']) await emitAll(client, subject, upTo(5));
-          // Stops just after a run. If one came due during the shutdown, the finding would be `offline`.
-          const runsBefore = runs;
-          await eventually(() => runs > runsBefore, patient);
-          await reports.close();
+          // A run that comes due during the shutdown would make the finding `offline`, so the service then starts again.
+          const stopAfterRun = async () => {
+            const runsBefore = runs;
+            const reports = await start('reports', Reports, { drainTimeoutMs: 30_000 });
+            await eventually(() => runs > runsBefore, patient);
+            await reports.close();
+            expect((await runCommand(own, 'lag', '--subject', 'report.build', '--above', '0')).exitCode).toBe(0);
+          };
+          await eventually(stopAfterRun, patient);
           await eventually(
             async () => {
               const { out, exitCode } = await runCommand(own, 'doctor', '--json');
@@ -189,11 +194,8 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           const dashboard = await startDashboardCommand(own, ['--allow-writes']);
           const page = await open(dashboard.url);
           const main = page.getByRole('main');
-          await shows(main, /^1 error, 3 warnings and 1 failing subscription/);
-          expect(await main.innerText()).not.toMatch(/Up to date|nestjs-stan /);
-          await page.setViewportSize({ width: 375, height: 900 });
-          expect(await page.locator('.scroll').evaluate((table) => table.scrollWidth - table.clientWidth)).toBe(0);
-          await page.setViewportSize({ width: 1360, height: 900 });
+          await shows(main, /^1 error, 3 warnings and 1 failing subscription(?!.*(Up to date|nestjs-stan ))/);
+          await checkLayout(page);
           const follow = async (title: string) => {
             await page.getByRole('navigation').getByRole('link', { name: 'Overview' }).click();
             await page.getByRole('listitem').filter({ hasText: title }).getByRole('link').click();
@@ -225,6 +227,9 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           expect(dashboard.audit()).toMatchObject([
             { action: 'dead-letters/add', service: 'hooks', sequences: [1], done: 1 },
           ]);
+          await page.getByRole('link', { name: 'Open retries' }).click();
+          await shows(page.getByRole('region', { name: 'Retries' }), /hooks webhook\.due .*Retry all…/);
+          await page.goBack();
           await page.getByRole('link', { name: '#2', exact: true }).click();
           await shows(main, /hooks Failing .*responded with 503.*customer-1/);
         });
@@ -465,6 +470,16 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       expect(await page.getByRole('button', { name: /Drop|Replay/ }).count()).toBe(0);
     });
 
+    it('links a finding about a setting to what it affects, and never to an empty list', async () => {
+      const finding = { severity: 'warning', rule: 'forgets-too-early', finding: 'it expires', remedy: 'change it' };
+      const findings = ['a', 'first:control', 'billing:dead', 'unread'].map((subject) => ({ ...finding, subject }));
+      const page = await openScripted('', { overview: () => ({ ...overview([subscription('first', 9)]), findings }) });
+      const list = page.getByRole('region', { name: 'Findings' });
+      await shows(list, /unread/);
+      const links = await list.getByRole('link').evaluateAll((all) => all.map((link) => link.getAttribute('href')));
+      expect(links).toEqual(['#/?q=a', '#/?q=first', '#/dead-letters?service=billing']);
+    });
+
     it('repeats a long replay with its progress until the user stops it', async () => {
       const error = { name: 'Error', message: 'failed' };
       const group = {
@@ -510,7 +525,7 @@ async function pressByKeyboard(page: Page, text: string): Promise<void> {
   await page.keyboard.press('Enter');
 }
 
-/** Checks WCAG 2.2 AA on a light desktop and a dark phone, where the page must not scroll sideways. */
+/** Checks WCAG 2.2 AA on a light desktop and a dark phone, where neither the page nor a table may scroll sideways. */
 async function assertAccessible(page: Page): Promise<void> {
   if (await page.evaluate('typeof axe === "undefined"')) await page.evaluate(axe.source);
   const run = `axe.run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'] })
@@ -523,6 +538,9 @@ async function assertAccessible(page: Page): Promise<void> {
     await page.emulateMedia({ colorScheme });
     expect(await page.evaluate(run)).toEqual([]);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
+    const scrolling = `[...document.querySelectorAll('.scroll')].filter((table) => table.scrollWidth > table.clientWidth)
+      .map((table) => table.ariaLabel)`;
+    if (width === 375) expect(await page.evaluate(scrolling)).toEqual([]);
   }
 }
 
