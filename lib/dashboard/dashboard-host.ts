@@ -52,7 +52,13 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
     const given = readVariable(this.env, 'NATS_MONITORING_URL');
     const urls = given && parseMonitoringUrls(given);
     // JetStream works without a monitoring port, so an invalid one is ignored.
-    const defaults = { servers, driver, clusterId, connection, monitoring: isStan || isHttpUrls(urls) ? urls : undefined };
+    const defaults = {
+      servers,
+      driver,
+      clusterId,
+      connection,
+      monitoring: isStan || isHttpUrls(urls) ? urls : undefined,
+    };
     const entries = [...Object.entries(defaults), ...Object.entries(admin)];
     return {
       ...Object.fromEntries(entries.filter(([, value]) => value !== undefined)),

@@ -137,10 +137,13 @@ describeBrokers(
         [3, [0]],
         [1, [1, 'storage-full']],
       ] as const) {
-        for (let at = 0; at < count; at += 1) await connection.request('ticket', 'x'.repeat(450_000), { timeout: 30_000 });
+        for (let at = 0; at < count; at += 1)
+          await connection.request('ticket', 'x'.repeat(450_000), { timeout: 30_000 });
         expect(await check('owner')).toEqual(expected);
         expect(await check('viewer')).toEqual([0, 'storage-unchecked']);
-        await eventually(async () => expect(await check('viewer', '--monitoring', server.monitoringUrl)).toEqual(expected));
+        await eventually(async () =>
+          expect(await check('viewer', '--monitoring', server.monitoringUrl)).toEqual(expected),
+        );
       }
       expect(await streams.names().next()).toEqual(['tickets']);
       await connection.close();

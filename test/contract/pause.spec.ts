@@ -251,7 +251,9 @@ contract('pause and resume', (t) => {
     await emitAll(client, subject, upTo(3));
     const isNote = async () => {
       const findings = JSON.parse((await command('doctor', '--json')).out).filter((one) => one.service === service);
-      expect(findings).toMatchObject([{ severity: 'info', rule: 'paused', remedy: expect.stringMatching(/^only the/) }]);
+      expect(findings).toMatchObject([
+        { severity: 'info', rule: 'paused', remedy: expect.stringMatching(/^only the/) },
+      ]);
     };
     await eventually(isNote, { timeoutMs: 30_000 });
   });

@@ -95,7 +95,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(server?.role !== undefined && server.role !== 'Leader', {
         finding: `this server is a ${server?.role ?? ''} of its cluster`,
         remedy: 'only the leader has reliable figures: point --monitoring at it; without a leader nothing is served',
- advice: 'only the leader has reliable figures: list the monitoring URLs of all servers in NATS_MONITORING_URL',
+        advice: 'only the leader has reliable figures: list the monitoring URLs of all servers in NATS_MONITORING_URL',
       }),
   },
 
@@ -139,7 +139,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(server?.state === 'FT_STANDBY', {
         finding: 'this server is the standby of its group',
         remedy: 'point --monitoring at the active server',
- advice: 'list the monitoring URLs of all servers in NATS_MONITORING_URL',
+        advice: 'list the monitoring URLs of all servers in NATS_MONITORING_URL',
       }),
   },
 
@@ -151,7 +151,8 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(server?.storeType === 'MEMORY', {
         finding: 'the server keeps all events in memory',
         remedy: 'a restart loses them: start it with -st FILE --dir <folder on a volume>',
- advice: "a restart loses them: in the server's configuration, set store to file and dir to a folder on a volume",
+        advice:
+          "a restart loses them: in the server's configuration, set store to file and dir to a folder on a volume",
       }),
   },
 
@@ -163,7 +164,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(max > 0 && open >= max * fewFilesLeft, {
         finding: `${open} of ${max} files are open`,
         remedy: 'raise the limit of open files (ulimit -n): without a free one the server can store nothing',
- advice: "raise the limit of open files of the server's process: without a free one it can store nothing",
+        advice: "raise the limit of open files of the server's process: without a free one it can store nothing",
       }),
   },
 
@@ -175,7 +176,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       when(maxChannels > 0 && channels >= maxChannels * nearLimit, {
         finding: `${channels} of ${maxChannels} channels are in use`,
         remedy: 'the next new subject may be refused: raise -mc',
- advice: "the next new subject may be refused: raise max_channels in the server's store_limits",
+        advice: "the next new subject may be refused: raise max_channels in the server's store_limits",
       }),
   },
 
@@ -208,7 +209,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         weight: behind,
         finding: `it is ${plural(behind, 'event')} behind, and the channel is at ${percent(share)} of its limit`,
         remedy: 'raise the limit now, then let the service catch up',
- advice: `raise ${limit} now, then let the service catch up`,
+        advice: `raise ${limit} now, then let the service catch up`,
       };
     }),
   },
@@ -225,7 +226,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
           weight: share,
           finding: `${what}: ${percent(share)} of the limit`,
           remedy: 'beyond it the oldest events are dropped, handled or not: raise the limit',
- advice: `beyond it the oldest events are dropped, handled or not: raise ${limit}`,
+          advice: `beyond it the oldest events are dropped, handled or not: raise ${limit}`,
         });
       }),
   },
@@ -286,13 +287,13 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     description: 'A JetStream account or server uses 80 % of its storage.',
     check: ({ storage, channels }) => {
       const [largest] = oncePerStream(channels).sort((one, other) => other.bytes - one.bytes);
-      const start = largest && `, starting with the largest, "${largest.stream ?? largest.subject}"`;
+      const start = largest === undefined ? '' : `, starting with the largest, "${largest.stream ?? largest.subject}"`;
       return when(storage !== undefined && storage.full.length > 0, {
         ...(largest !== undefined && { subject: largest.subject }),
         finding: storage?.full.join('; ') ?? '',
         remedy:
           "once it is full, every publish is refused: raise the limit in the server's configuration, or give streams " +
-          `a max_age or max_bytes${start ?? ''}`,
+          `a max_age or max_bytes${start}`,
       });
     },
   },
@@ -453,7 +454,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
               subject,
               finding: `their stream deletes these ${what} after some time`,
               remedy: 'give them a stream of their own, without max_age: nats stream edit <stream> --max-age=0s',
- advice: 'give them a stream of their own, without max_age',
+              advice: 'give them a stream of their own, without max_age',
             }
           : {
               subject,

@@ -106,7 +106,10 @@ export function filterByOwner(
   return clientId !== undefined && (own.length > 0 || isOffline) ? own : instances;
 }
 
-export function findHandler({ handlers = [] }: RunningInstance, subscription: SubscriptionFacts): ReportedHandler | undefined {
+export function findHandler(
+  { handlers = [] }: RunningInstance,
+  subscription: SubscriptionFacts,
+): ReportedHandler | undefined {
   return handlers.find(
     ({ service, subject }) => subject === subscription.subject && service === getServiceName(subscription),
   );

@@ -29,7 +29,8 @@ export class StorageMonitor {
       ...accounts.flatMap((used) => describeUsage('the account', used, used.limits)),
       ...servers.flatMap((used) => describeUsage(`the server at ${used.host}`, used, used.config)),
     ];
-    if (account === undefined) return { full, unchecked: "the account's storage: the user may not request $JS.API.INFO" };
+    if (account === undefined)
+      return { full, unchecked: "the account's storage: the user may not request $JS.API.INFO" };
     if (servers.length > 0) {
       const missing = Math.max(...servers.map((one) => one.meta_cluster?.cluster_size ?? 0)) - servers.length;
       return missing > 0 ? { full, unchecked: `the storage of ${plural(missing, 'server')} of the cluster` } : { full };

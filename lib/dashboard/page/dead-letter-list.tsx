@@ -171,7 +171,9 @@ function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Que
       {isInGroup ? (
         <>
           <td class="mono cut id line">{item.eventId ?? '–'}</td>
-          <td class="num" data-label="Deliveries">{formatNumber(item.deliveries)}</td>
+          <td class="num" data-label="Deliveries">
+            {formatNumber(item.deliveries)}
+          </td>
           <td class="num">{formatBytes(item.bytes)}</td>
         </>
       ) : (

@@ -122,7 +122,9 @@ function getLink(finding: Finding, overview: Overview | undefined): Link {
   if (queue !== undefined) return ['Open dead letters', href('dead-letters', { ...toQueue(queue) })];
   // A link to an empty list would be a dead end. A control channel leads to its service.
   const shown = overview?.subscriptions.find((one) =>
-    service === undefined ? [one.subject, getControlSubject(one.service)].includes(subject ?? '') : one.service === service,
+    service === undefined
+      ? [one.subject, getControlSubject(one.service)].includes(subject ?? '')
+      : one.service === service,
   );
   const q = service === undefined && shown?.subject === subject ? subject : shown?.service;
   return q === undefined ? undefined : ['Show subscriptions', href('', { q })];

@@ -25,8 +25,12 @@ export function RetryRow({ item }: { item: RetryItem }): VNode {
         {deadLetterBy !== undefined && <Tag tone="warning">Given up by {deadLetterBy}</Tag>}
         <span class="clamp dim small">{error}</span>
       </td>
-      <td class="num" data-label="Failures">{formatNumber(failures)}</td>
-      <td data-label="Next try">{overdueMs > 0 ? `${formatDuration(overdueMs)} overdue` : `in ${formatDuration(-overdueMs)}`}</td>
+      <td class="num" data-label="Failures">
+        {formatNumber(failures)}
+      </td>
+      <td data-label="Next try">
+        {overdueMs > 0 ? `${formatDuration(overdueMs)} overdue` : `in ${formatDuration(-overdueMs)}`}
+      </td>
       {!info.readOnly && (
         <td class="num">
           <button class="quiet" aria-label={`Retry ${name}`} onClick={retry}>

@@ -86,10 +86,7 @@ function Subscription({
             {!row.offline && 'Other clients and releases before 0.3.0 do not report.'}
           </Empty>
         ) : (
-          <Table
-            label="Table of instances"
-            columns={['Instance', 'Handler', '>Running', '>Waiting', '>Failing']}
-          >
+          <Table label="Table of instances" columns={['Instance', 'Handler', '>Running', '>Waiting', '>Failing']}>
             {instances
               .toSorted((a, b) => a.clientId.localeCompare(b.clientId))
               .map(({ clientId, handler, running, waiting, failing }) => (
@@ -176,12 +173,17 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
   if (failing === 0) return null;
   const shown = (
     <>
-    <span class="dim small">
-      {failingEvents.length} of {formatNumber(failing)}
-    </span>
-    {info.driver === 'jetstream' && row.backoffMs !== undefined && (
-      <a class="button" href={href('waiting', { service, subject: isPattern(row.subject) ? undefined : row.subject })}>Open retries</a>
-    )}
+      <span class="dim small">
+        {failingEvents.length} of {formatNumber(failing)}
+      </span>
+      {info.driver === 'jetstream' && row.backoffMs !== undefined && (
+        <a
+          class="button"
+          href={href('waiting', { service, subject: isPattern(row.subject) ? undefined : row.subject })}
+        >
+          Open retries
+        </a>
+      )}
     </>
   );
   return (
@@ -191,10 +193,7 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
           They failed before the running instances started. The list of retries shows their errors.
         </Empty>
       ) : (
-        <Table
-          label="Table of failing events"
-          columns={['Event', 'Error', '>Attempt', 'Next try', '_Actions']}
-        >
+        <Table label="Table of failing events" columns={['Event', 'Error', '>Attempt', 'Next try', '_Actions']}>
           {failingEvents.map((event) => {
             const { subject, sequence, state, error, deliveries, maxDeliveries, retryAt } = event;
             return (

@@ -155,7 +155,11 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           cleanUpAfterTest(() => clearInterval(timer));
           await start(
             'hooks',
-            listenerFor('webhook.due', { backoffMs: [3_600_000], ackWaitMs: 600_000 }, fail('the partner responded with 503')),
+            listenerFor(
+              'webhook.due',
+              { backoffMs: [3_600_000], ackWaitMs: 600_000 },
+              fail('the partner responded with 503'),
+            ),
           );
           const rateLimiters = { provider: { consume: fail('Redis is down') } };
           await start(

@@ -27,7 +27,14 @@ it('says which setting to change without a command or a flag, for the dashboard'
   const limits = { maxEvents: 1, maxBytes: 0, maxAgeMs: 1 };
   const channel = { subject: 'a:control', events: 1, bytes: 1, subscriptions: [], limits, replicas: 1 };
   const state = { channels: [channel], unavailable: [], deadLetters: new Map(), pauses: new Map() };
-  const server = { ...healthy, state: 'FT_STANDBY', role: 'Follower', storeType: 'MEMORY', channels: 99, open_fds: 999 };
+  const server = {
+    ...healthy,
+    state: 'FT_STANDBY',
+    role: 'Follower',
+    storeType: 'MEMORY',
+    channels: 99,
+    open_fds: 999,
+  };
   const found = [...examine({ ...state, server }), ...examine({ ...state, storage: { full: ['a'], unchecked: 'b' } })];
   expect(new Set(found.map(({ rule }) => rule)).size).toBe(10);
   for (const { finding, remedy, advice = remedy } of found)
