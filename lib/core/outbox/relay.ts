@@ -326,9 +326,11 @@ interface FinishedRound extends RoundResult {
 const idle: RoundResult = { lease: 'free', events: [], hasWork: false };
 
 /**
- * The relay rests for as long as the round took, which caps its load on the database. After a round with several events it
- * rests for at least `pollMs`, so that concurrent commits share the next one.
+ * The relay rests for as long as the round took, which caps its load on the database. A round with several events is
+ * slow mostly because the process is busy, so a quarter of that is enough, but at least `pollMs`: concurrent commits then share
+ * the next round.
  */
 function getRestMs({ events, tookMs }: FinishedRound): number {
-  return Math.max(events.length > 1 ? pollMs : minRestMs, Math.min(tookMs, leaseMs / 10));
+  const restMs = events.length > 1 ? Math.max(pollMs, tookMs / 4) : Math.max(minRestMs, tookMs);
+  return Math.min(restMs, leaseMs / 10);
 }

@@ -130,6 +130,26 @@ describe('the outbox relay', () => {
     expect(sent).toHaveLength(850);
   });
 
+  it.each([
+    [1, 200],
+    [2, 50],
+  ])('rests after a round of 200 ms with %i events for %i ms', async (eventCount, restMs) => {
+    const { clock, table, counts, startRelay, add } = createFixture();
+    for (let n = 0; n < eventCount; n += 1) await add(String(n));
+    startRelay((work) =>
+      table.round(async (round) => {
+        const result = await work(round);
+        await new Promise<void>((resolve) => clock.after(200, resolve));
+        return result;
+      }),
+    );
+    await clock.advance(200);
+    await clock.advance(restMs - 1);
+    expect(counts.rounds).toBe(1);
+    await clock.advance(1);
+    expect(counts.rounds).toBe(2);
+  });
+
   it('polls an open transaction at most 25 ms apart, and gives up after a minute', async () => {
     const { clock, sent, counts, startRelay, add, settle } = createFixture();
     const relay = startRelay();
