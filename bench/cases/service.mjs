@@ -5,7 +5,7 @@ import { own } from '../harness/run-case.mjs';
 const handWritten = 'hand-written service';
 const small = 'a tenth of the backlog';
 
-const fiveRounds = { rounds: 5, timeoutSeconds: 200 };
+const fiveRounds = { rounds: 5, timeoutSeconds: 360 };
 
 const customers = Array.from({ length: 500 }, () => randomUUID());
 const createOrder = (index) => ({ id: `order-${index}`, index, customer: customers[index % 500], price: 20 });

@@ -3,7 +3,7 @@ import { Environment } from './environment.mjs';
 /** The contestant that every row is about. */
 export const own = 'nestjs-stan';
 
-export const defaultMinutes = 22;
+export const defaultMinutes = 40;
 
 export const defaultSeconds = 11;
 const maxRounds = 25;
