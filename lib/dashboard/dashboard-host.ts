@@ -1,9 +1,9 @@
 import { Logger } from '@nestjs/common';
 import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import type { StanAdminOptions } from '../admin/index.js';
+import { parseOptionalMonitoring } from '../admin/shared/optional-monitoring.js';
 import { parseMonitoringUrls, readVariable } from '../core/environment/environment.js';
 import type { StanServerOptions } from '../core/options/server-and-client.js';
-import { isHttpUrls } from '../monitoring/monitoring-options.js';
 import { testEnvironment } from '../nest/module/test-environment.js';
 import type { StanDashboardSettings } from './dashboard-options.js';
 import { DashboardApi } from './server/dashboard-api.js';
@@ -50,15 +50,8 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
     const clusterId = this.app.clusterId as string;
     const isStan = (admin.driver ?? driver) === undefined;
     const given = readVariable(this.env, 'NATS_MONITORING_URL');
-    const urls = given && parseMonitoringUrls(given);
-    // JetStream works without a monitoring port, so an invalid one is ignored.
-    const defaults = {
-      servers,
-      driver,
-      clusterId,
-      connection,
-      monitoring: isStan || isHttpUrls(urls) ? urls : undefined,
-    };
+    const monitoring = isStan ? given && parseMonitoringUrls(given) : parseOptionalMonitoring(given);
+    const defaults = { servers, driver, clusterId, connection, monitoring };
     const entries = [...Object.entries(defaults), ...Object.entries(admin)];
     return {
       ...Object.fromEntries(entries.filter(([, value]) => value !== undefined)),

@@ -1,7 +1,7 @@
 import { StanAdmin } from '../../admin/index.js';
 import type { StanAdminOptions, UnavailableSource } from '../../admin/index.js';
 import { describeLeftOut } from '../../admin/shared/failures.js';
-import { isHttpUrls } from '../../monitoring/monitoring-options.js';
+import { parseOptionalMonitoring } from '../../admin/shared/optional-monitoring.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage } from './cli-io.js';
 import { isJetStream, resolveMonitoringUrl, toConnectionOptions } from './connection.js';
@@ -15,8 +15,7 @@ export async function toAdminOptions(flags: ConnectionFlags, io: CliIo): Promise
   return {
     ...{ servers: flags.servers, clusterId: flags.cluster, driver, connection, timeoutMs: flags.timeout },
     ...(flags.clientId !== undefined && { clientId: flags.clientId }),
-    // JetStream works without a monitoring port, so none is guessed and an invalid one is ignored.
-    monitoring: isJetStream(flags) && !isHttpUrls(flags.monitoring) ? undefined : resolveMonitoringUrl(flags),
+    monitoring: isJetStream(flags) ? parseOptionalMonitoring(flags.monitoring) : resolveMonitoringUrl(flags),
     log: (message) => printMessage(io.stderr, message),
   };
 }

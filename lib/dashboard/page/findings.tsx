@@ -2,7 +2,6 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
 import type { Finding, Overview, ServiceLag } from '../../admin/api/overview.js';
-import { getControlSubject } from '../../core/options/service.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { Tag } from './components.js';
 import { capitalize, formatCount, formatError, formatNumber, formatTime } from './format.js';
@@ -120,10 +119,10 @@ function getLink(finding: Finding, overview: Overview | undefined): Link {
   if (row !== undefined) return ['Open subscription', href('subscription', { service, subject: row.subject })];
   const queue = overview?.deadLetters.find((one) => one.queue === subject);
   if (queue !== undefined) return ['Open dead letters', href('dead-letters', { ...toQueue(queue) })];
-  // A link to an empty list would be a dead end. A control channel leads to its service.
+  // A link to an empty list would be a dead end. A service's own channels lead to that service.
   const shown = overview?.subscriptions.find((one) =>
     service === undefined
-      ? [one.subject, getControlSubject(one.service)].includes(subject ?? '')
+      ? one.subject === subject || subject?.startsWith(`${one.service}:`) === true
       : one.service === service,
   );
   const q = service === undefined && shown?.subject === subject ? subject : shown?.service;
