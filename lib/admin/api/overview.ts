@@ -80,7 +80,7 @@ export interface ServiceLag {
 
 /**
  * Worst first. `losing`: events were dropped unread. `failing`: events wait for another attempt, or an instance reports
- * a problem. `behind`: it has unsent events and makes progress.
+ * a problem. `behind`: it has a backlog and makes progress.
  * @publicApi
  */
 export type SubscriptionState = 'losing' | 'stalled' | 'offline' | 'failing' | 'paused' | 'behind' | 'ok';

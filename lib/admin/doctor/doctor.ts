@@ -118,8 +118,11 @@ export class Doctor {
     const isNeeded = isServing && (session.isJetStream || channels.length > 0);
     if (!isNeeded || (await ofBroker(() => session.connect())) === undefined)
       return { server, channels, pauses: new Map(), queues: [], isConnected: false };
+    const replies = this.instanceState.get(reuseMs, () => readInstances(this.context, channels));
+    // `readServices()` reports a failure.
+    const instances = replies.then((state) => state.instances).catch(() => undefined);
     const readServices = async (): Promise<InstanceState & Pick<Snapshot, 'pauses' | 'stuck'>> => {
-      const state = await this.instanceState.get(reuseMs, () => readInstances(this.context, channels));
+      const state = await replies;
       const reporting = new Set(state.instances?.flatMap(({ services }) => services));
       const silent = channels
         .flatMap(({ subscriptions }) => subscriptions)
@@ -137,7 +140,7 @@ export class Doctor {
       ),
       failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
       ofBroker(() => this.scheduleState.get(reuseMs, () => readSchedulesOfOffline(session, channels))),
-      ofBroker(async () => this.growth.findGrowing(await session.channels(), channels, readTime)),
+      ofBroker(async () => this.growth.findGrowing(await session.channels(), channels, readTime, instances)),
       this.storageState
         .get(reuseMs, () => this.storage.check(channels))
         .catch((error: unknown) => ({ full: [], unchecked: `the storage: ${errorText(error)}` })),

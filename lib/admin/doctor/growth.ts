@@ -4,10 +4,11 @@ import { inParallel } from '../../core/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import type { ReadEventTime } from './event-times.js';
-import { toKey } from './snapshot.js';
+import { hasUnackedBacklog, toKey } from './snapshot.js';
+import type { Snapshot } from './snapshot.js';
 
 /**
- * Finds backlogs that keep growing: the oldest unsent event has waited for an ack wait, and the backlog has grown in
+ * Finds backlogs that keep growing: the oldest event has waited for an ack wait, and the backlog has grown in
  * both halves of the time for which it was observed. A burst that is being worked off does not count.
  */
 export class GrowthMonitor {
@@ -21,12 +22,17 @@ export class GrowthMonitor {
     source: ChannelSource,
     channels: readonly ChannelInfo[],
     readTime: ReadEventTime,
+    replies?: Promise<Snapshot['instances']>,
   ): Promise<Map<string, number>> {
+    const readAtMs = performance.now();
+    const instances = await replies;
     const rows = channels
       .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))
       .filter(
         ({ channel, subscription: one }) =>
-          one.behind > 0 && (!one.isOffline || one.unacked > 0) && channel.isView !== true,
+          (one.behind > 0 || hasUnackedBacklog(one, instances)) &&
+          (!one.isOffline || one.unacked > 0) &&
+          channel.isView !== true,
       )
       .sort((one, other) => other.subscription.total - one.subscription.total)
       .slice(0, readConcurrency);
@@ -35,10 +41,12 @@ export class GrowthMonitor {
     const growing = new Map<string, number>();
     await inParallel(rows, readConcurrency, async ({ channel, subscription }) => {
       const key = toKey(subscription);
-      let last = takeSample(subscription);
+      let last: Sample = { atMs: readAtMs, total: subscription.total };
       const samples = [...(earlier.get(key) ?? []).filter(({ atMs }) => last.atMs - atMs < windowMs), last];
       this.samples.set(key, samples);
-      const oldest = await readTime(channel, Math.max(subscription.lastSent + 1, channel.firstSequence));
+      const { lastSent, handledUpTo = lastSent } = subscription;
+      const position = hasUnackedBacklog(subscription, instances) ? handledUpTo : lastSent;
+      const oldest = await readTime(channel, Math.max(position + 1, channel.firstSequence));
       const ackWaitMs = Math.min(windowMs, subscription.readers[0]?.ackWaitMs ?? 0);
       if (oldest === undefined || Date.now() - oldest.getTime() < Math.max(minLagMs, ackWaitMs)) return;
       const [first = last] = samples;

@@ -16,7 +16,7 @@ import { isInternal } from '../shared/internal-subscriptions.js';
 import type { ReadEventTime } from './event-times.js';
 import { countFailing, findReported, findStall } from './failing-events.js';
 import { findProblems } from './reported-problems.js';
-import { filterByOwner, findHandler, findPause, isPaused, toKey } from './snapshot.js';
+import { filterByOwner, findHandler, findPause, hasUnackedBacklog, isPaused, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
 
 /**
@@ -42,7 +42,9 @@ export async function describeSubscriptions(
     const events = findReported(snapshot, subscription);
     const counted = events.length === 0 ? 0 : Math.max(events.length, countFailing(snapshot, lag.service, lag.subject));
     const deferred =
-      timing.backoffMs === undefined ? 0 : await countDeferred(channel, subscription, instances, readTime);
+      timing.backoffMs === undefined || hasUnackedBacklog(subscription, snapshot.instances)
+        ? 0
+        : await countDeferred(channel, subscription, instances, readTime);
     const failing = Math.min(lag.unacked, Math.max(counted, deferred));
     const failingEvents = events.slice(0, maxReportedPerHandler).map((event) => toFailingEventInfo(event, snapshot));
     const received = channel.isShared === true ? (subscription.deliveries ?? 0) + lag.behind : channel.lastSequence;
@@ -134,5 +136,5 @@ function getState(snapshot: Snapshot, subscription: SubscriptionFacts, failing: 
   if (findStall(snapshot, subscription) !== undefined) return 'stalled';
   if (isOffline) return 'offline';
   if (failing > 0 || findProblems(snapshot, subscription).some(({ kind }) => kind !== 'stall')) return 'failing';
-  return behind > 0 ? 'behind' : 'ok';
+  return behind > 0 || hasUnackedBacklog(subscription, snapshot.instances) ? 'behind' : 'ok';
 }

@@ -58,8 +58,10 @@ export function Trend({ row }: { row: SubscriptionRow }): VNode {
   const recent = samples.at(-rateSamples) ?? first;
   if (first === undefined || last === undefined || recent === undefined || last.atMs <= recent.atMs)
     return <span class="trend dim small">Measuring…</span>;
-  // Events in flight come and go, so a subscription without unsent events counts as steady.
-  const perSecond = row.behind === 0 ? 0 : ((last.backlog - recent.backlog) / (last.atMs - recent.atMs)) * 1_000;
+  // Events in flight come and go, which is no trend.
+  const change = last.backlog - recent.backlog;
+  const isSteady = row.behind === 0 && (row.state === 'ok' || Math.abs(change) < minRange);
+  const perSecond = isSteady ? 0 : (change / (last.atMs - recent.atMs)) * 1_000;
   const min = Math.min(...samples.map(({ backlog }) => backlog));
   const range = Math.max(minRange, ...samples.map(({ backlog }) => backlog - min));
   const points = samples.map(({ atMs, backlog }) => [

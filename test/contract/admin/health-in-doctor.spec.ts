@@ -1,7 +1,9 @@
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { RetryLaterException } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it, onTestFinished } from 'vitest';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
@@ -110,6 +112,23 @@ contract(
         ]);
         const { out } = await runCommand(t.broker, 'lag', '--subject', subject, '--json');
         expect(JSON.parse(out)).toMatchObject([{ service, members: 2 }]);
+      }, patiently);
+    });
+
+    t.only('nack', 'reports the growing backlog of a key, whose events are all unacked and none failing', async () => {
+      const options = { backoffMs: [3_600_000], ackWaitMs: 10_000, perKey: { key: () => 'acme', perSecond: 1 } };
+      const { service, subject, client } = await start('hooks', options, () => undefined);
+      await emitAll(client, subject, upTo(600));
+      const timer = setInterval(() => client.emit(subject, 0), 100);
+      cleanUpAfterTest(() => clearInterval(timer));
+      const admin = new StanAdmin({ servers: t.broker.url, driver: t.broker.driver });
+      cleanUpAfterTest(() => admin.close());
+      await eventually(async () => {
+        const { findings, subscriptions } = await admin.overview();
+        expect([...findings, ...subscriptions].filter((item) => item.service === service)).toMatchObject([
+          { rule: 'backlog-growing' },
+          { state: 'behind', failing: 0 },
+        ]);
       }, patiently);
     });
   },
