@@ -105,6 +105,8 @@ export interface EventAtService {
   readonly mayPredateSubscription?: true | undefined;
   /** Only for `failing`. */
   readonly failure?: { readonly deliveries: number; readonly error: string } | undefined;
+  /** Set if it waits in a long backoff, which the actions of `retries` end at once. */
+  readonly canRetry?: true | undefined;
 }
 
 /**

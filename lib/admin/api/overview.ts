@@ -131,6 +131,8 @@ export interface FailingEventInfo {
   readonly deliveries: number;
   readonly maxDeliveries?: number | undefined;
   readonly retryAt?: string | undefined;
+  /** Whether it waits in a long backoff, which the actions of `retries` end at once. */
+  readonly canRetry: boolean;
   /** Whether the handler has the option `deadLetter`. */
   readonly canDeadLetter: boolean;
 }

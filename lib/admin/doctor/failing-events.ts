@@ -94,6 +94,11 @@ export function findReported({ failing = [] }: Snapshot, subscription: Subscript
   return failing.filter((event) => isSubscriptionFor(subscription, event) && !isAcked(subscription, event.sequence));
 }
 
+/** `retries` skips an event that is nearly due, and the dashboard shows a report for up to 30 s. */
+export function isInLongBackoff({ hasRecord, retryInMs = 0 }: FailingEvent): boolean {
+  return hasRecord === true && retryInMs > 30_000;
+}
+
 /** The flags that direct a command to a service. */
 export function getServiceFlags({ instances = [], typedFlags = [] }: Snapshot, service: string): string[] {
   const control = findControl({ instances }, service);

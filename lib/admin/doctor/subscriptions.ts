@@ -14,7 +14,7 @@ import type {
 import { toPauseEnd } from '../pauses/list-pauses.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import type { ReadEventTime } from './event-times.js';
-import { countFailing, findReported, findStall } from './failing-events.js';
+import { countFailing, findReported, findStall, isInLongBackoff } from './failing-events.js';
 import { findProblems } from './reported-problems.js';
 import { filterByOwner, findHandler, findPause, hasUnackedBacklog, isPaused, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
@@ -123,7 +123,8 @@ function toFailingEventInfo(event: FailingEvent, { reportedAtMs = Date.now() }: 
   const { subject, sequence, state = 'failing', error, deliveries, maxDeliveries, retryInMs, canDeadLetter } = event;
   // `toJSON()` returns null for a time that cannot be represented.
   const retryAt = (retryInMs === undefined ? null : new Date(reportedAtMs + retryInMs).toJSON()) ?? undefined;
-  return { subject, sequence, state, error, deliveries, maxDeliveries, retryAt, canDeadLetter };
+  const canRetry = isInLongBackoff(event);
+  return { subject, sequence, state, error, deliveries, maxDeliveries, retryAt, canRetry, canDeadLetter };
 }
 
 const worstFirst: readonly SubscriptionState[] = ['losing', 'stalled', 'offline', 'failing', 'paused', 'behind', 'ok'];

@@ -18,7 +18,7 @@ import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '..
 import { toCause } from '../dead-letters/dead-letter-entry.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
-import { isSubscriptionFor } from '../doctor/failing-events.js';
+import { isInLongBackoff, isSubscriptionFor } from '../doctor/failing-events.js';
 import { readChannel, readConcurrency, readLast } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
@@ -146,6 +146,7 @@ export class EventTracer {
       ...position,
       state: 'failing',
       failure: { deliveries, error: report.state === 'hanging' ? 'its handler does not return' : error },
+      ...(isInLongBackoff(report) && { canRetry: true }),
     };
   }
 

@@ -168,9 +168,10 @@ function countDeadLetters({ deadLetters, unavailable }: Overview): string | unde
   );
 }
 
-function countWaiting({ waiting, unavailable }: Overview): string | undefined {
+function countWaiting({ waiting, subscriptions, unavailable }: Overview): string | undefined {
   const isIncomplete = unavailable.some(({ source }) => ['broker', 'store', 'parked', 'delayed'].includes(source));
-  return formatBadge(Object.values(waiting), isIncomplete);
+  const retries = subscriptions.map(({ backoffMs, failing = 0 }) => (backoffMs === undefined ? 0 : failing));
+  return formatBadge([...Object.values(waiting), ...retries], isIncomplete);
 }
 
 function formatBadge(counts: readonly number[], isIncomplete: boolean): string | undefined {

@@ -5,6 +5,7 @@ import type { Tone } from './components.js';
 import { formatAgo, formatBytes, formatCount, formatError, formatTime } from './format.js';
 import { href } from './location.js';
 import { EventHeaders, Payload } from './payload.js';
+import { createGiveUpAction, describeRetry } from './retry-row.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 
@@ -43,7 +44,6 @@ export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
 }
 
 function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): VNode {
-  const { info, confirm } = useSession();
   const { service } = at;
   const deadLetter = event.deadLetters.findLast((entry) => entry.service === service);
   const [tone, label, details] = describeState(event, at, deadLetter);
@@ -68,10 +68,13 @@ function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): V
             Open {deadLetter.sequence}
           </a>
         )}
-        {at.state === 'failing' && !info.readOnly && (
-          <button class="quiet" onClick={() => confirm(createAddAction(event, service))}>
-            Dead-letter…
-          </button>
+        {at.state === 'failing' && (
+          <FailingEventActions
+            service={service}
+            subject={event.subject}
+            sequence={event.sequence}
+            canRetry={at.canRetry}
+          />
         )}
       </td>
     </tr>
@@ -144,10 +147,38 @@ function describeRecord(record: EventRecord): Description[] {
     : [];
 }
 
-export function createAddAction(
-  { subject, sequence }: Pick<FoundEvent, 'subject' | 'sequence'>,
-  service: string,
-): Action {
+interface FailingEventProps {
+  service: string;
+  subject: string;
+  sequence: number;
+  canRetry: boolean | undefined;
+  canDeadLetter?: boolean;
+}
+
+export function FailingEventActions(event: FailingEventProps): VNode | null {
+  const { info, confirm, run } = useSession();
+  if (info.readOnly) return null;
+  const { service, subject, sequence, canRetry = false, canDeadLetter = true } = event;
+  const retry = (): void => run('retries/retry', { service, subject, sequences: [sequence] }, describeRetry);
+  // `dead-letters/add` would take effect only when the backoff ends.
+  const deadLetter = (): void => confirm(canRetry ? createGiveUpAction(event) : createAddAction(event));
+  return (
+    <>
+      {canRetry && (
+        <button class="quiet" aria-label={`Retry event ${sequence}`} onClick={retry}>
+          Retry
+        </button>
+      )}
+      {canDeadLetter && (
+        <button class="quiet" aria-label={`Dead-letter event ${sequence}`} onClick={deadLetter}>
+          Dead-letter…
+        </button>
+      )}
+    </>
+  );
+}
+
+function createAddAction({ service, subject, sequence }: FailingEventProps): Action {
   return {
     title: `Dead-letter 1 event at ${service}?`,
     content: (

@@ -48,7 +48,7 @@ export function RetryRow({ item }: { item: RetryItem }): VNode {
   );
 }
 
-const describeRetry = (done: number): string => `${formatCount(done, 'event')} will be retried now.`;
+export const describeRetry = (done: number): string => `${formatCount(done, 'event')} will be retried now.`;
 
 function createRetryAction({ service, subject, key }: RetryItem): Action {
   return {
@@ -61,7 +61,11 @@ function createRetryAction({ service, subject, key }: RetryItem): Action {
   };
 }
 
-function createGiveUpAction({ service, subject, sequence }: RetryItem): Action {
+export function createGiveUpAction({
+  service,
+  subject,
+  sequence,
+}: Pick<RetryItem, 'service' | 'subject' | 'sequence'>): Action {
   return {
     title: `Dead-letter event ${sequence} of ${subject} in ${service}?`,
     content: <p>It gets no further attempt. You can replay its dead letter later.</p>,

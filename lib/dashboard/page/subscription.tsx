@@ -7,7 +7,7 @@ import { Empty, Loaded, Table, Tag, Unavailable } from './components.js';
 import type { Tone } from './components.js';
 import { Findings, isAbout } from './findings.js';
 import { formatDuration, formatNumber, formatTime, getAgeMs } from './format.js';
-import { createAddAction, describeState } from './found-event.js';
+import { describeState, FailingEventActions } from './found-event.js';
 import { href } from './location.js';
 import type { Filters } from './location.js';
 import { useSession } from './session.js';
@@ -169,7 +169,7 @@ const runResults: Partial<Record<EventState, readonly [Tone, string]>> = {
 
 function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
   const { service, failing = 0, failingEvents = [] } = row;
-  const { info, confirm } = useSession();
+  const { info } = useSession();
   if (failing === 0) return null;
   const shown = (
     <>
@@ -208,15 +208,7 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
                 </td>
                 <td data-label="Next try">{describeRetry(retryAt)}</td>
                 <td class="num">
-                  {event.canDeadLetter && !info.readOnly && (
-                    <button
-                      class="quiet"
-                      aria-label={`Dead-letter event ${sequence}`}
-                      onClick={() => confirm(createAddAction(event, service))}
-                    >
-                      Dead-letter…
-                    </button>
-                  )}
+                  <FailingEventActions {...event} service={service} />
                 </td>
               </tr>
             );

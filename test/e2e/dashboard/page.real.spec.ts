@@ -227,15 +227,18 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           await checkLayout(page);
           await page.getByRole('button', { name: 'Dead-letter event 1', exact: true }).click();
           await page.getByRole('button', { name: 'Dead-letter 1' }).click();
-          await shows(main, /hooks will dead-letter the event/);
+          await shows(page.getByRole('navigation'), /Dead letters 1 Waiting 249/);
+          await page.getByRole('button', { name: 'Retry event 3', exact: true }).click();
+          await shows(main, /1 event will be retried now/);
           expect(dashboard.audit()).toMatchObject([
-            { action: 'dead-letters/add', service: 'hooks', sequences: [1], done: 1 },
+            { action: 'retries/dead-letter', service: 'hooks', sequences: [1], done: 1 },
+            { action: 'retries/retry', service: 'hooks', sequences: [3], done: 1 },
           ]);
           await page.getByRole('link', { name: 'Open retries' }).click();
           await shows(page.getByRole('region', { name: 'Retries' }), /hooks webhook\.due .*Retry all…/);
           await page.goBack();
           await page.getByRole('link', { name: '#2', exact: true }).click();
-          await shows(main, /hooks Failing .*responded with 503.*customer-1/);
+          await shows(main, /hooks Failing .*responded with 503.*Retry ?Dead-letter….*customer-1/);
         });
 
       it('pauses and resumes a subscription, and offers no action when read-only', async () => {
@@ -461,7 +464,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       await page.evaluate('location.hash = "#/find?subject=a&sequence=7&deadLetter=4"');
       await shows(page.getByRole('main'), /may not be the event of dead letter 4/);
       const added = { service, subject, sequences: [7] };
-      expect(await press('Dead-letter…', 'Dead-letter 1')).toEqual(['dead-letters/add', added]);
+      expect(await press('Dead-letter event 7', 'Dead-letter 1')).toEqual(['dead-letters/add', added]);
     });
 
     it.each(['group=gone', 'subject=b'])('offers no action on another cause for a link with %s', async (filter) => {
