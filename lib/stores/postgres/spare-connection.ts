@@ -68,4 +68,8 @@ const limits = new WeakMap<object, LimitFunction>();
 
 const spares = new WeakMap<object, SpareConnection>();
 
+/**
+ * Deliveries need it too, although they are never nested. A transaction that a handler opens must take the spare connection,
+ * whereas one from elsewhere must leave it free, and only the async context distinguishes them.
+ */
 const isInside = new AsyncLocalStorage<true>();
