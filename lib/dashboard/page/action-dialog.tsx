@@ -23,6 +23,15 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
   const outcomeQuery = useRef<Query | undefined>(undefined);
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
+  /** Does not wait for the `close` event, which is queued and could dismiss the next action's dialog. */
+  const close = (): void => {
+    if (dialog.current === null) return;
+    dialog.current.close();
+    // A second Escape closes a dialog even if `cancel` prevents it.
+    outcome.isStopped = true;
+    onClose(outcome.result, outcomeQuery.current);
+  };
+
   const run = async (form: HTMLFormElement): Promise<void> => {
     const fields = new FormData(form);
     const body = action.body(fields);
@@ -39,7 +48,7 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
         outcomeQuery.current = action.getOutcomeQuery?.(fields, outcome.done);
         setProgress({ done: outcome.done, remaining });
       }
-      dialog.current?.close();
+      close();
     } catch (failure) {
       outcome.isStopped = false;
       setError(capitalize((failure as Error).message));
@@ -49,15 +58,9 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
 
   const cancel = (event: Event): void => {
     event.preventDefault();
-    if (phase === 'confirming') return dialog.current?.close();
     outcome.isStopped = true;
-    setPhase('stopping');
-  };
-
-  const close = (): void => {
-    // A second Escape closes a dialog even if `cancel` prevents it.
-    outcome.isStopped = true;
-    onClose(outcome.result, outcomeQuery.current);
+    if (phase === 'confirming') close();
+    else setPhase('stopping');
   };
 
   const submit = (event: Event): void => {

@@ -487,6 +487,32 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       expect(links).toEqual(['#/?q=a', '#/?q=first', '#/dead-letters?service=billing']);
     });
 
+    it('keeps a dialog open that follows a cancelled one at once', async () => {
+      const group = {
+        id: 'g',
+        subject: 'a',
+        error: { name: 'Error', message: '' },
+        open: 7,
+        firstAt: at,
+        lastAt: at,
+        perMinute: [1],
+      };
+      const page = await openScripted('#/dead-letters', {
+        overview: () => overview([]),
+        'dead-letters/groups': () => ({ items: [group], partial: false }),
+        'dead-letters': () => ({ items: [], partial: false }),
+      });
+      await page.getByRole('button', { name: 'Replay 7…' }).click();
+      // A busy browser handles input before the queued `close` event.
+      await page.evaluate(`(async () => {
+        const closed = new Promise((resolve) => document.querySelector('dialog').addEventListener('close', resolve));
+        for (const label of ['Cancel', 'Drop'])
+          await [...document.querySelectorAll('button')].find((one) => one.textContent.startsWith(label)).click();
+        await closed;
+      })()`);
+      expect(await page.getByRole('dialog').allInnerTexts()).toEqual([expect.stringContaining('Drop 7 dead letters')]);
+    });
+
     it('repeats a long replay with its progress until the user stops it', async () => {
       const error = { name: 'Error', message: 'failed' };
       const group = {
