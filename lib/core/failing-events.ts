@@ -63,6 +63,8 @@ export interface ReportedHandler {
   readonly isReceiving: boolean;
   /** False if it has failed to resume. */
   readonly isPaused?: boolean;
+  /** Whether events that `perKey` has sent back may still be waiting on the server. */
+  readonly isOverflowing?: boolean;
   readonly running: number;
   readonly waiting: number;
   readonly failing: number;
@@ -91,17 +93,22 @@ interface EventFilter {
 /** An instance reports at most this many events per handler: hanging ones first, then the lowest sequences. */
 export const maxReportedPerHandler = 20;
 
+/** Several STAN clusters can share one NATS system, so a query names its own. Empty for JetStream. */
+export function getQueriedCluster({ driver, clusterId }: { driver?: unknown; clusterId: string }): string {
+  return driver === undefined ? clusterId : '';
+}
+
 type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 
 /**
  * Replies to queries for as long as the driver is connected.
- * @param cluster - the STAN cluster id; empty for JetStream
+ * @param describe - returns undefined to send no reply
  * @param list - the failing events of each handler
  */
 export function serveFailingEvents(
   driver: DiscoveryDriver,
   cluster: string,
-  describe: () => RunningInstance,
+  describe: () => RunningInstance | undefined,
   list: () => readonly (readonly FailingEvent[])[],
 ): void {
   const send = driver.openDiscovery(discoverySubject, (data) => {
@@ -109,6 +116,7 @@ export function serveFailingEvents(
     if (typeof id !== 'string' || queried !== cluster) return;
     const isSelected = all === true && filter === undefined ? () => true : toPredicate(filter, stalls === true);
     let instance = describe();
+    if (instance === undefined) return;
     let events = list().flatMap((ofHandler) =>
       ofHandler
         .filter(isSelected)

@@ -55,6 +55,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   extends ClientProxy<StanClientEvents>
   implements OnApplicationBootstrap, OnApplicationShutdown
 {
+  /** Called once for each connection, when its first session is open. @internal */
+  onDriverConnected: ((driver: Driver) => void) | undefined;
   private readonly logger = new SafeLogger(ClientStan.name);
   private readonly options: ResolvedClientOptions;
   private readonly publisher: Publisher;
@@ -338,6 +340,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     opened.connected.then(
       () => {
         this.missed = undefined;
+        if (!opened.isOver) this.onDriverConnected?.(driver);
         this.clientEvents.onConnected();
       },
       // If close() has already taken the connection, it also closes it.

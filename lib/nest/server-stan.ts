@@ -10,7 +10,8 @@ import { NotConnectedError, StanClosedError } from '../core/errors/connection.js
 import { plural } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { ParkedStream } from '../core/event-store.js';
-import type { ReportedProblem } from '../core/failing-events.js';
+import { getQueriedCluster, serveFailingEvents } from '../core/failing-events.js';
+import type { ReportedProblem, RunningInstance } from '../core/failing-events.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
@@ -36,6 +37,7 @@ import { RequestServer } from './requests/request-server.js';
 import { AppShutdown } from './shutdown/app-shutdown.js';
 import { recordParallelDrain } from './shutdown/drain-budget.js';
 import { STAN_TRANSPORT } from './stan-event-pattern.js';
+import { describeInstance } from './subscriptions/describe-instance.js';
 import type { HandlerLoad } from './subscriptions/handler-subscription.js';
 import type { PauseOptions } from './subscriptions/pauses.js';
 import { Subscriptions } from './subscriptions/subscriptions.js';
@@ -155,6 +157,19 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       return;
     }
     callback();
+  }
+
+  /** A service that only publishes has no connection here, so it reports its problems on its client's. @internal */
+  servePublisherReports(driver: Driver): void {
+    if (this.isUsed()) return;
+    const describe = (): RunningInstance | undefined => {
+      // The client may have connected before Nest registered the handlers.
+      if (this.isUsed()) return undefined;
+      const { clientId, problems = [] } = describeInstance(this.options, [], this.listReportedProblems());
+      if (problems.length === 0) return undefined;
+      return { clientId, services: [], problems: problems.map((problem) => ({ ...problem, service: this.service })) };
+    };
+    serveFailingEvents(driver, getQueriedCluster(this.options.connection), describe, () => []);
   }
 
   /** Everything that makes the health of this service `degraded`, except its lag. */

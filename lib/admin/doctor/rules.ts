@@ -474,7 +474,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   unhealthy: {
     severity: 'warning',
     title: 'Health is degraded',
-    description: 'An instance with handlers reports a health problem that no other rule covers.',
+    description: 'The health check of a running instance reports a problem that no other rule covers.',
     check: checkHealth,
   },
 

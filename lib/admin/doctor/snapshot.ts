@@ -117,15 +117,10 @@ export function findHandler(
 
 /** With `perKey`, an instance receives every event and naks the excess, so its backlog is unacked instead of unsent. */
 export function hasUnackedBacklog(subscription: SubscriptionFacts, instances: Snapshot['instances'] = []): boolean {
-  const { behind, unacked, handledUpTo } = subscription;
-  if (handledUpTo === undefined || behind >= longQueue || unacked < longQueue) return false;
   return filterByOwner(instances, subscription).some(
-    (instance) => (findHandler(instance, subscription)?.waiting ?? 0) >= longQueue,
+    (instance) => findHandler(instance, subscription)?.isOverflowing === true,
   );
 }
-
-/** Half of what `perKey` holds by default, and far above the default `maxInFlight` of other handlers. */
-const longQueue = 250;
 
 /** Identifies a subscription from one snapshot to the next. */
 export function toKey(subscription: SubscriptionFacts): string {

@@ -66,6 +66,11 @@ export class DeliveryPipeline {
     return this.scheduler.demand();
   }
 
+  /** See `KeyQueues.isOverflowing()`. */
+  isOverflowing(): boolean {
+    return this.scheduler.keys?.isOverflowing() ?? false;
+  }
+
   /** The number of non-empty lanes. */
   laneCount(): number {
     return this.scheduler.lanes?.laneCount() ?? 0;

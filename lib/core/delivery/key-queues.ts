@@ -15,11 +15,17 @@ export class KeyQueues {
   private readonly queues = new Map<string | undefined, KeyQueue>();
   /** The events that wait or run. */
   private readonly entries = new Map<TrackedEvent, { readonly queue: KeyQueue; readonly read: ReadDelivery }>();
+  private lastReturnAtMs = -Infinity;
 
   constructor(private readonly setup: KeyQueuesSetup) {
     const { perKey, decode, clock, ackWaitMs } = setup;
     const readerSetup = { lane: perKey.key, option: 'perKey.key', decode, clock, ackWaitMs };
     this.reader = new LaneReader(readerSetup, ({ event }, read) => this.enter(event, read));
+  }
+
+  /** Whether an event that was sent back is still waiting on the server. */
+  isOverflowing(): boolean {
+    return this.setup.clock.nowMs() < this.lastReturnAtMs;
   }
 
   add(event: TrackedEvent): void {
@@ -113,7 +119,9 @@ export class KeyQueues {
     const event = longest.length > 1 ? longest.pop() : undefined;
     if (event === undefined) return;
     // A random delay keeps a backlog from returning all at once.
-    event.message.retryAfter?.(minReturnMs + Math.random() * (maxReturnMs - minReturnMs));
+    const delayMs = minReturnMs + Math.random() * (maxReturnMs - minReturnMs);
+    this.lastReturnAtMs = Math.max(this.lastReturnAtMs, this.setup.clock.nowMs() + delayMs);
+    event.message.retryAfter?.(delayMs);
     this.setup.leave(event);
   }
 }

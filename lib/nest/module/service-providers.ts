@@ -63,6 +63,7 @@ function createOutbox(settings: ServiceSettings, server: ServerStan, injected: C
   const isInHarness = testEnvironment.getStore() !== undefined;
   const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay, isInHarness });
   server.healthSources = { ...(hasRelay && { client }), outbox };
+  if (hasRelay) client.onDriverConnected = (driver) => server.servePublisherReports(driver);
   server.appShutdown.afterDrain(() => outbox.onModuleDestroy());
   testEnvironment.getStore()?.onOutbox?.(outbox);
   return outbox;

@@ -5,7 +5,7 @@ import { CronPublisher } from '../../core/cron/cron-publisher.js';
 import { CronSchedule } from '../../core/cron/cron-schedule.js';
 import { StoredSchedules } from '../../core/cron/stored-schedules.js';
 import { printable } from '../../core/errors/printable.js';
-import { queryInstances } from '../../core/failing-events.js';
+import { getQueriedCluster, queryInstances } from '../../core/failing-events.js';
 import { listReportedSchedules } from '../../core/handler-timing.js';
 import type { CronInfo } from '../../core/handler-timing.js';
 import { assertKnownNames } from '../../core/options/rules.js';
@@ -111,7 +111,7 @@ export class CronJobs {
   private async warnOfSharedSubjects(): Promise<void> {
     const { driver, options, events } = this.context;
     const { connection } = options;
-    const { instances } = await queryInstances(driver, connection.driver === undefined ? connection.clusterId : '');
+    const { instances } = await queryInstances(driver, getQueriedCluster(connection));
     const reported = listReportedSchedules(instances);
     for (const [{ name, subject, service }, { info }] of this.isStopped ? [] : this.publishers) {
       const other = reported.find(

@@ -21,8 +21,9 @@ export function describeInstance(
       if (subscription === undefined) return [];
       const { handler, running, waiting } = subscription.load();
       const failing = subscription.listFailingEvents().length;
-      const { isReceiving } = subscription;
-      return { service, subject, handler, isReceiving, isPaused: isPaused(subscription), running, waiting, failing };
+      const { isReceiving, pipeline } = subscription;
+      const state = { isReceiving, isPaused: isPaused(subscription), isOverflowing: pipeline.isOverflowing() };
+      return { service, subject, handler, ...state, running, waiting, failing };
     }),
     problems: problems
       .flatMap((problem) => (problem.kind === undefined ? attribute(problem.text, handlers) : problem))

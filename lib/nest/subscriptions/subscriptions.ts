@@ -10,7 +10,7 @@ import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection
 import { describeError, plural } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
-import { serveFailingEvents } from '../../core/failing-events.js';
+import { getQueriedCluster, serveFailingEvents } from '../../core/failing-events.js';
 import type { ReportedProblem } from '../../core/failing-events.js';
 import type { HandlerTiming } from '../../core/handler-timing.js';
 import { subscribeConcurrency } from '../../core/in-parallel.js';
@@ -118,7 +118,7 @@ export class Subscriptions {
     });
     serveFailingEvents(
       this.driver,
-      options.connection.driver === undefined ? options.connection.clusterId : '',
+      getQueriedCluster(options.connection),
       () => describeInstance(options, handlers.map(describe), listProblems()),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
     );

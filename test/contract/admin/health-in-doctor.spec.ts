@@ -46,6 +46,13 @@ contract(
       const paused = await start('paused', {}, succeed);
       await paused.server.pause({ subject: paused.subject });
       const outbox = await start('outbox', {}, succeed, { store: brokenStore, outbox: true });
+      const options = { store: brokenStore, outbox: true };
+      const publishOnly = await start('publish-only', {}, succeed, { ...options, publishOnly: true });
+      const names = { service: fresh('api'), subject: fresh('api') };
+      const withoutHandlers = {
+        ...names,
+        ...(await startServiceApp(t.broker, { options: { ...options, service: names.service } })),
+      };
       const cases = [
         [await start('hanging', {}, () => mayEnd.promise), 'error stalled', /has been running in/],
         [
@@ -66,6 +73,8 @@ contract(
           /1 entity misses a version/,
         ],
         [outbox, 'warning unhealthy', /outbox cannot use its database/],
+        [publishOnly, 'warning unhealthy', /outbox cannot use its database/],
+        [withoutHandlers, 'warning unhealthy', /outbox cannot use its database/],
         [unknown, 'warning unhealthy', /^a problem that no rule knows$/],
         [paused, 'info paused', /is paused/],
       ] as const;
@@ -116,9 +125,10 @@ contract(
     });
 
     t.only('nack', 'reports the growing backlog of a key, whose events are all unacked and none failing', async () => {
-      const options = { backoffMs: [3_600_000], ackWaitMs: 10_000, perKey: { key: () => 'acme', perSecond: 1 } };
+      const perKey = { key: () => 'acme', perSecond: 1 };
+      const options = { backoffMs: [3_600_000], ackWaitMs: 10_000, maxInFlight: 100, perKey };
       const { service, subject, client } = await start('hooks', options, () => undefined);
-      await emitAll(client, subject, upTo(600));
+      await emitAll(client, subject, upTo(100));
       const timer = setInterval(() => client.emit(subject, 0), 100);
       cleanUpAfterTest(() => clearInterval(timer));
       const admin = new StanAdmin({ servers: t.broker.url, driver: t.broker.driver });
