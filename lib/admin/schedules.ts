@@ -92,16 +92,20 @@ export class Schedules implements Api.StanAdminSchedules {
     return services.flatMap((service, index) =>
       channels.flatMap((channel): Job[] => {
         const { subject } = channel;
-        if (ownSubscriptions(channel, service).length === 0) return [];
+        const own = ownSubscriptions(channel, service);
+        if (own.length === 0) return [];
         const record = stored[index]?.find((one) => one.subject === subject);
         const running = reported.find((one) => one.subject === subject && one.service === service);
         const schedule = running ?? record;
         if (schedule === undefined) return [];
-        const inactive = record?.isOff === true ? 'off' : 'stopped';
+        // An instance that may not publish to `_INBOX.>` runs its jobs, but cannot reply.
+        const hasReplied = instances.some((instance) => instance.services.includes(service));
+        const presumed = !hasReplied && own.some(({ isOffline }) => !isOffline) ? 'active' : 'stopped';
+        const unreported = record?.isOff === true ? 'off' : presumed;
         const item: Api.ScheduleItem = {
           ...{ service, subject, expression: schedule.expression, timeZone: schedule.timeZone },
           noOverlap: record?.noOverlap === true,
-          state: running === undefined ? inactive : 'active',
+          state: running === undefined ? unreported : 'active',
           nextDueAt: running?.nextDueAt,
         };
         return [{ channel, item }];

@@ -38,7 +38,7 @@ export interface ScheduleItem {
   readonly noOverlap: boolean;
   /** `off`: switched off by the option `schedules`. `stopped`: no running instance has this schedule. */
   readonly state: 'active' | 'off' | 'stopped';
-  /** Only if it is `active`. */
+  /** Only if it is `active`, and an instance has replied. */
   readonly nextDueAt?: string | undefined;
   /** Absent if the job has never run, or retention has removed the event. */
   readonly lastRun?: ScheduleRun | undefined;
