@@ -204,6 +204,12 @@ contract(
       expect(await admin.retries.deadLetter({ service })).toMatchObject({ done: 0, warnings });
     });
 
+    it('warns if an action selects no event, as with a misspelled service', async () => {
+      const { admin } = createService(t, options);
+      const warnings = [expect.stringContaining('no waiting event of "hoks" matches')];
+      expect(await admin.retries.retry({ service: 'hoks' })).toEqual({ done: 0, remaining: 0, warnings });
+    });
+
     it('rejects a misspelled filter of an action', async () => {
       const { admin, service } = createService(t, options);
       await expect(admin.retries.retry({ service, sequence: 1 } as never)).rejects.toThrow('"sequences"');

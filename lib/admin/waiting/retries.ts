@@ -76,6 +76,7 @@ export class Retries implements Api.StanAdminRetries {
       ...(due > 0 ? [`skipped ${plural(due, 'event')} that may be running, being due or overdue`] : []),
       ...(kept > 0 ? [`skipped ${plural(kept, 'event')} of a handler without the option deadLetter`] : []),
     ];
+    if (done + due + kept === 0) warnings.push(`no waiting event of "${request.service}" matches`);
     return { done, remaining: 0, warnings };
   }
 
