@@ -1,4 +1,5 @@
 import type { Driver } from '../../core/driver/driver.js';
+import { getQueriedCluster } from '../../core/failing-events.js';
 import { diffHandlers, haveCommonSubject, listHandlers, MemberDiscovery } from '../../core/group-members.js';
 import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
@@ -25,11 +26,10 @@ export class NameClashDetector {
 
   /** Queries the running members, and listens for those that start later. */
   find(driver: Driver): void {
-    const { clusterId, driver: choice } = this.options.connection;
     if (this.own.size === 0) return;
     const discovery = new MemberDiscovery(
       driver,
-      choice === undefined ? clusterId : '',
+      getQueriedCluster(this.options.connection),
       this.own,
       (groups, isQuery) => {
         const others = [...groups].map(([group, handlers]) => this.compare(group, handlers));
