@@ -76,10 +76,10 @@ export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
         weight: ageMs,
         finding: `${versions} of ${stream} ${key} ${has} been missing for ${formatAge(ageMs)}, with ${plural(count, 'event')} parked behind ${it}${others}`,
         remedy:
-          `unless "retries list" shows ${it} waiting for a retry, publish ${it} again, ` +
+          `unless "retries list" shows ${it} waiting for a retry, or "lag" shows a backlog, publish ${it} again, ` +
           `or replay ${it} from the dead letters; to continue without ever handling ${it}, ` +
           `skip ${it} in the dashboard or with StanAdmin: parked.skip(${JSON.stringify(skip)})`,
-        advice: `unless a retry is waiting, publish ${it} again, or replay ${it} from the dead letters; skip ${it} only as a last resort`,
+        advice: `unless a retry or a backlog is waiting, publish ${it} again, or replay ${it} from the dead letters; skip ${it} only as a last resort`,
       };
     },
   );

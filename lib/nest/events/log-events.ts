@@ -209,7 +209,8 @@ export function logParkingEvent(logger: LoggerService, event: CountingEvent): vo
     logger.warn(
       `${consumer}: version ${expected} of ${stream} ${JSON.stringify(key)} is missing; ` +
         `${parked} parked events have waited for it since ${since.toISOString()}: ` +
-        'unless it is waiting for a retry ("nestjs-stan retries list"), replay its dead letter, or skip it with StanParked.skip()',
+        'unless it is waiting for a retry ("nestjs-stan retries list") or in a backlog ("nestjs-stan lag"), ' +
+        'replay its dead letter, or skip it with StanParked.skip()',
     );
     return;
   }
