@@ -46,8 +46,13 @@ export class FactLog {
     try {
       return await new Promise((resolve, reject) => {
         watcher = () => {
-          const found = this.find(expectation);
-          if (found !== undefined) resolve(found);
+          try {
+            const found = this.find(expectation);
+            if (found !== undefined) resolve(found);
+          } catch (error) {
+            // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- whatever the user's predicate threw
+            reject(error);
+          }
         };
         timers.push(setTimeout(() => reject(this.missing(expectation)), expectation.timeoutMs));
         if (expectation.timeoutMs > earlyWarningMs) {
@@ -56,7 +61,7 @@ export class FactLog {
           timers.push(setTimeout(() => console.warn(this.missing(early).message), earlyWarningMs));
         }
         this.watchers.add(watcher);
-        watcher(); // if the user's predicate throws, the promise rejects
+        watcher();
       });
     } finally {
       for (const timer of timers) clearTimeout(timer);

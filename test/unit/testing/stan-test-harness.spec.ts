@@ -283,6 +283,16 @@ describe('waiting for an event that never occurs', () => {
     await expect(harness.emitted('ticket:created', broken)).rejects.toThrow('a broken predicate');
   });
 
+  it('fails only the wait whose predicate throws for a later event', async () => {
+    const harness = await start();
+    const broken = harness.acked('ticket:created', () => {
+      throw new Error('a broken predicate');
+    });
+    const outcomes = Promise.allSettled([broken, harness.acked('ticket:created')]);
+    await harness.emit('ticket:created', { id: 'a' });
+    expect(await outcomes).toMatchObject([{ reason: { message: 'a broken predicate' } }, { status: 'fulfilled' }]);
+  });
+
   it('distinguishes a dead-lettered event from a handled one', async () => {
     @Controller()
     class Refusing {
