@@ -215,11 +215,12 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const { clientId } = this.options.connection;
     const handlers = plural(eventHandlers.length + requestHandlers.length, 'handler');
     this.serverEvents.log.log(`connected as "${clientId}", subscribing ${handlers}`);
+    // Before the slower steps: health is already up, so a deploy may stop the old instance, and requests are not stored.
+    await requests?.start();
     const resolved = await resolvePodDurables(checked, eventHandlers, options, driver, (text) => events.log.warn(text));
     await this.serverEvents.findLostEvents(resolved.handlers);
     subscriptions.serveReports(resolved, () => this.listReportedProblems());
     await subscriptions.start(resolved);
-    await requests?.start();
     this.serverEvents.log.log(`listening as "${clientId}" with ${handlers}`);
     this.diagnostics.afterSubscribe(resolved, driver);
   }

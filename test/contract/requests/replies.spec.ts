@@ -7,7 +7,7 @@ import { STAN_TRANSPORT, StanEventPattern } from 'nestjs-stan';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { concat, EMPTY, firstValueFrom, map, NEVER, of, Subject, throwError } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
-import { contract, upTo } from '../../support/contract.js';
+import { contract, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { collectReplies, createResponder, internalError, startResponder } from '../../support/requests.js';
 import type { Respond } from '../../support/requests.js';
@@ -293,6 +293,25 @@ contract(
           start: (app) => app.listen(0, '127.0.0.1'),
         });
         await eventually(() => expect(idle.problems().join()).toContain('Responder.respond get no events or requests'));
+      });
+
+      it('replies while the start of its event handlers is slow', async () => {
+        const [subject, isWaiting, mayContinue] = [fresh('price'), latch(), latch()];
+        const readLag = async () => {
+          isWaiting.open();
+          await mayContinue.promise;
+          return undefined;
+        };
+        const client = await t.client();
+        const starting = t.app({
+          controllers: [createResponder(subject, () => 5), listenerFor(fresh('order'), {}, () => undefined)],
+          server: { service: fresh('prices'), answerRequests: true, lag: { of: readLag }, connectTimeoutMs: 30_000 },
+        });
+        await isWaiting.promise;
+        const reply = await firstValueFrom(client.send<unknown>(subject, 1)).catch((error: unknown) => error);
+        mayContinue.open();
+        await starting;
+        expect(reply).toBe(5);
       });
 
       it('subscribes no request handler with publishOnly', async () => {
