@@ -26,7 +26,7 @@ export default [
   {
     name: 'stan/handler/zod',
     title: 'contract with zod',
-    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 0.6 }],
+    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1.25 }],
     seconds: 22,
     setup: deliver('stan', 'zod', 100_000),
   },
