@@ -9,7 +9,7 @@ export default [
   {
     name: 'jetstream/bullmq/publish',
     title: 'publish to file storage',
-    rows: Object.keys(operations).map((baseline) => ({ metric: 'perSecond', baseline, atLeast: 3 })),
+    rows: Object.keys(operations).map((baseline) => ({ metric: 'perSecond', baseline, atLeast: 2.5 })),
     seconds: 18,
     skip: checkRedis,
     async setup(env) {

@@ -9,7 +9,7 @@ export default [
       name: `${kind}/outbox/backlog`,
       title: 'outbox on Postgres, backlog',
       rows: [{ metric: 'perSecond', baseline: polling, atLeast: 1 }],
-      seconds: 14,
+      seconds: 35,
       timeoutSeconds: 180,
       setup: run(kind, 'drainBacklog', (contestant) => ({ relay: getRelay(contestant), count: 8_000 })),
     },

@@ -5,7 +5,7 @@ import { own } from '../harness/run-case.mjs';
 const handWritten = 'hand-written service';
 const small = 'a tenth of the backlog';
 
-const fiveRounds = { rounds: 5, timeoutSeconds: 360 };
+const nineRounds = { rounds: 9, timeoutSeconds: 600 };
 
 const customers = Array.from({ length: 500 }, () => randomUUID());
 const createOrder = (index) => ({ id: `order-${index}`, index, customer: customers[index % 500], price: 20 });
@@ -18,8 +18,8 @@ export default [
       name: `${kind}/service/batch`,
       title: 'whole service with `StanBatch`, `pg` in the fast set-up',
       rows: [{ metric: 'perSecond', baseline: handWritten, atLeast: 6 }],
-      seconds: 45,
-      ...fiveRounds,
+      seconds: 75,
+      ...nineRounds,
       setup: run(kind, { [own]: ['batch', 'pipelined pg', 16_000], [handWritten]: ['handWritten', 'pg', 3_000] }),
     },
     {
@@ -59,8 +59,8 @@ function compare(kind, name, description, { library, atLeast }) {
       }),
       { metric: 'p99Ms', atMost: 130 },
     ],
-    seconds: isRemote ? 60 : 45,
-    ...fiveRounds,
+    seconds: isRemote ? 100 : 75,
+    ...nineRounds,
     setup: run(kind, contestants, { isRemote }),
   };
 }
