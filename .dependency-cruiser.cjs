@@ -1,16 +1,16 @@
 /** The folders of lib/ and which way imports go (see CONTRIBUTING.md). */
 const folder = (name) => `^lib/${name}/`;
-/** Which everything in core may use; they import only the clock. */
-const clock =
-  '^lib/core/(backoff|clock|fifo|handler-timing|in-parallel|kept-shapes|periodic-task|problems|synchronization)\\.ts$';
-const encodedData = '^lib/core/encoded-data\\.ts$';
-const eventStore = '^lib/core/(event|outbox)-store\\.ts$';
-/** The port by which a broker's channels are looked at. */
-const channelFacts = '^lib/core/channel-info\\.ts$';
+/** Each folder of core, and the folders below it that it may import besides `util` and `errors`. */
+const inCore = (folders) =>
+  folders.map(([name, below]) =>
+    only(`core/${name}`, { path: folder(`core/${name}`) }, [
+      folder(`core/(${[name, 'util', 'errors', ...below].join('|')})`),
+    ]),
+  );
 /** How groups of options are declared: also used by the broker and the command. */
-const optionRules = '^lib/core/options/rules\\.ts$';
+const optionRules = '^lib/core/options/(bounds|flags|read-options|rules)\\.ts$';
 /** Subject matching, time units and the mutex, which the broker shares with the clients. */
-const natsBasics = '^lib/core/(clock|synchronization|options/subject-patterns)\\.ts$';
+const natsBasics = '^lib/core/(util/(clock|synchronization)|options/subject-patterns)\\.ts$';
 /** `StanModule.forRoot()`, which also builds the lag monitor and loads the JetStream driver. */
 const stanModule = '^lib/nest/(module/|stan\\.module\\.ts$)';
 const only = (name, from, to, comment) => ({
@@ -56,55 +56,24 @@ module.exports = {
       [folder('core/errors')],
       'core/errors is the ground floor',
     ),
-    only('options', { path: folder('core/options') }, [
-      channelFacts,
-      // The port that the option `store` takes.
-      eventStore,
-      folder('core/(options|errors)'),
-    ]),
-    only('payload', { path: folder('core/payload') }, [clock, encodedData, folder('core/(payload|options|errors)')]),
-    only('driver-port', { path: folder('core/driver') }, [
-      channelFacts,
-      clock,
-      encodedData,
-      folder('core/(driver|options|errors)'),
-    ]),
-    only(
-      'clock-and-event-store-port',
-      { path: [clock, encodedData, eventStore, channelFacts] },
-      ['^lib/core/(clock|outbox-store|store-admin)\\.ts$'],
-      'These import only the clock, except that the event store names its outbox and its admin',
-    ),
-    only('publishing', { path: folder('core/publishing') }, [
-      clock,
-      encodedData,
-      folder('core/(publishing|driver|options|errors|payload)'),
-    ]),
-    only('dead-letters', { path: folder('core/dead-letters') }, [
-      clock,
-      folder('core/(dead-letters|publishing|driver|options|errors|payload)'),
-    ]),
-    only('delivery', { path: folder('core/delivery') }, [
-      channelFacts,
-      clock,
-      '^lib/core/(failing-events|format)\\.ts$',
-      folder('core/(delivery|dead-letters|driver|options|errors|payload)'),
-    ]),
-    only('inbox', { path: folder('core/inbox') }, [
-      clock,
-      eventStore,
-      folder('core/(inbox|delivery|dead-letters|driver|options|errors|payload)'),
-    ]),
-    only('cron', { path: folder('core/cron') }, [
-      clock,
-      eventStore,
-      folder('core/(cron|inbox|driver|options|errors|payload)'),
-    ]),
-    only('outbox', { path: folder('core/outbox') }, [
-      clock,
-      eventStore,
-      '^lib/core/store-timeout\\.ts$',
-      folder('core/(outbox|driver|options|errors)'),
+    ...inCore([
+      ['util', []],
+      ['reports', []],
+      ['store', ['reports']],
+      ['options', ['reports', 'store']],
+      ['environment', ['options']],
+      ['payload', ['options']],
+      ['driver', ['options', 'reports']],
+      ['publishing', ['driver', 'options', 'payload', 'reports']],
+      ['dead-letters', ['driver', 'options', 'payload', 'publishing']],
+      ['instances', ['dead-letters', 'driver', 'payload', 'reports']],
+      ['limits', ['driver', 'options', 'reports', 'store']],
+      ['delivery', ['dead-letters', 'driver', 'instances', 'limits', 'options', 'payload', 'reports']],
+      ['exactly-once', ['dead-letters', 'delivery', 'driver', 'limits', 'options', 'payload', 'reports', 'store']],
+      ['batches', ['delivery', 'exactly-once', 'options', 'reports', 'store']],
+      ['cron', ['driver', 'exactly-once', 'options', 'payload', 'reports', 'store']],
+      ['outbox', ['driver', 'options', 'reports', 'store']],
+      ['observe', ['delivery', 'driver', 'exactly-once', 'options', 'payload', 'publishing', 'reports']],
     ]),
     only('stores-import-core', { path: '^lib/stores/([^/]+)/' }, ['^lib/stores/$1/', folder('core')]),
     {
@@ -114,15 +83,11 @@ module.exports = {
       // @nestjs/common is for its Logger: a store also runs without a ServerStan.
       to: { path: 'node_modules/', pathNot: 'node_modules/(class-validator|p-limit|@types/node|@nestjs/common)/' },
     },
-    only('observe', { path: folder('core/observe') }, [
-      clock,
-      folder('core/(observe|inbox|delivery|publishing|driver|options|errors|payload)'),
-    ]),
     only('drivers-import-core', { path: '^lib/drivers/([^/]+)/' }, ['^lib/drivers/($1|shared)/', folder('core')]),
     only('nest-imports-drivers-and-core', { path: folder('nest'), pathNot: stanModule }, [
       folder('(nest|drivers|core)'),
     ]),
-    only('stan-module', { path: stanModule }, [folder('(nest|monitoring|jetstream|drivers|core)')]),
+    only('stan-module', { path: stanModule }, [folder('(nest|stan-monitoring|jetstream|drivers|core)')]),
     {
       name: 'patches-know-no-server',
       comment: 'Patches reach a server only through the hooks that it hands to them',
@@ -134,7 +99,7 @@ module.exports = {
       folder('telemetry'),
       folder('core'),
       folder('nest'),
-      folder('monitoring'),
+      folder('stan-monitoring'),
     ]),
     {
       name: 'one-importer-of-opentelemetry',
@@ -158,7 +123,7 @@ module.exports = {
       [
         folder('(dashboard/page|admin/api)'),
         '^lib/dashboard/server/api-types\\.ts$',
-        '^lib/core/(errors/shell-command|format|options/subject-patterns)\\.ts$',
+        '^lib/core/(errors/shell-command|util/format|options/subject-patterns)\\.ts$',
       ],
       'The page runs in a browser',
     ),
@@ -198,9 +163,8 @@ module.exports = {
       },
       to: { path: folder('drivers/jetstream') },
     },
-    only('environment', { path: folder('core/environment') }, [folder('core/(environment|options)')]),
-    only('monitoring', { path: folder('monitoring') }, [
-      folder('monitoring'),
+    only('stan-monitoring', { path: folder('stan-monitoring') }, [
+      folder('stan-monitoring'),
       folder('core'),
       '^lib/drivers/choose-driver\\.ts$',
     ]),
@@ -213,7 +177,7 @@ module.exports = {
     only('migrate', { path: folder('migrate') }, [
       folder('migrate'),
       folder('drivers'),
-      folder('monitoring'),
+      folder('stan-monitoring'),
       folder('core'),
     ]),
     {
@@ -242,7 +206,7 @@ module.exports = {
     ]),
     only('cli-shared', { path: folder('cli/shared') }, [folder('cli/shared'), '^lib/(?!cli/)']),
     only('cli-commands', { path: '^lib/cli/([^/]+)/' }, ['^lib/cli/($1|shared)/', '^lib/(?!cli/)']),
-    only('admin', { path: folder('admin') }, [folder('(admin|drivers|monitoring|core)')]),
+    only('admin', { path: folder('admin') }, [folder('(admin|drivers|stan-monitoring|core)')]),
     {
       name: 'admin-loads-no-package',
       comment: 'No commander, Nest or database client, and no access to the process',
@@ -254,7 +218,7 @@ module.exports = {
       name: 'commands-go-through-admin',
       severity: 'error',
       from: { path: '^lib/cli/((dead-letters|doctor|find)/|(forget|outbox|pause|paused)\\.ts$)' },
-      to: { path: folder('(drivers|stores|monitoring)') },
+      to: { path: folder('(drivers|stores|stan-monitoring)') },
     },
     only('testing', { path: folder('testing') }, [folder('(testing|broker|nest|jetstream|core)')]),
     {

@@ -67,24 +67,27 @@ export default tseslint.config(
     },
   },
   {
-    // One clock, so that a test can move it; only core/clock.ts uses the real timers.
-    files: ['lib/{core,nest,monitoring,drivers}/**/*.ts'],
-    ignores: ['lib/core/clock.ts'],
+    // One clock, so that a test can move it; only core/util/clock.ts uses the real timers.
+    files: ['lib/{core,nest,stan-monitoring,drivers}/**/*.ts'],
+    ignores: ['lib/core/util/clock.ts'],
     rules: {
       'no-restricted-globals': [
         'error',
         ...['performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'].map((name) => ({
           name,
-          message: 'Use the clock of core/clock.ts.',
+          message: 'Use the clock of core/util/clock.ts.',
         })),
-        ...['queueMicrotask', 'setImmediate'].map((name) => ({ name, message: 'Import the one of core/clock.ts.' })),
+        ...['queueMicrotask', 'setImmediate'].map((name) => ({
+          name,
+          message: 'Import the one of core/util/clock.ts.',
+        })),
       ],
       'no-restricted-imports': [
         'error',
         {
           paths: ['node:timers', 'node:timers/promises', 'timers', 'timers/promises'].map((name) => ({
             name,
-            message: 'Use the clock of core/clock.ts.',
+            message: 'Use the clock of core/util/clock.ts.',
           })),
         },
       ],

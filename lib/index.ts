@@ -24,7 +24,7 @@ export type {
 export type { HandlerLoad, SubscriptionState } from './nest/subscriptions/handler-subscription.js';
 export type { SubscriptionInfo } from './nest/subscriptions/subscriptions.js';
 export type { PauseOptions } from './nest/subscriptions/pauses.js';
-export type { StanPause } from './core/delivery/pauses.js';
+export type { StanPause } from './core/instances/pauses.js';
 
 // StanModule.forRoot()
 export { startService } from './nest/start-service.js';
@@ -65,7 +65,7 @@ export type { ContractOptions } from './core/payload/contract-rules.js';
 export { StanCron, type StanCronOptions } from './nest/stan-cron.js';
 export type { StanCronEvent } from './core/cron/cron-event.js';
 export type { StanScheduleOverride } from './core/options/cron.js';
-export type { CronInfo, HandlerTiming } from './core/handler-timing.js';
+export type { CronInfo, HandlerTiming } from './core/reports/handler-timing.js';
 
 // Contracts
 export { declareEvents, DeclaredEvents, defineEvents, EventContract } from './nest/event-contract.js';
@@ -135,14 +135,14 @@ export type {
   HandlerErrorEvent,
   UndecodableEvent,
 } from './core/delivery/delivery-event.js';
-export type { EventsLostEvent } from './core/delivery/lost-events.js';
+export type { EventsLostEvent } from './core/reports/lost-events.js';
 
 // Diagnostics channels and tracing
 export { stanChannels, type ObservedConnection, type ObservedDelivery } from './core/observe/telemetry.js';
 export type { PublishSettledEvent } from './core/observe/publish-observer.js';
 
 // Exactly-once effects: the event store, and parked events
-export { StanEventStore } from './core/event-store.js';
+export { StanEventStore } from './core/store/event-store.js';
 export type {
   Advance,
   EntityVersion,
@@ -153,7 +153,7 @@ export type {
   ParkedQuery,
   TransactionLimit,
   VersionedEntity,
-} from './core/event-store.js';
+} from './core/store/event-store.js';
 
 // The outbox, and its part of the store port
 export { StanOutbox } from './nest/stan-outbox.js';
@@ -169,11 +169,16 @@ export type {
   OutboxStats,
   OutboxStore,
   StoredOutboxEvent,
-} from './core/outbox-store.js';
-export type { CountingEvent, EventParkedEvent, EventUnparkedEvent, GapOpenEvent } from './core/inbox/gated-handler.js';
+} from './core/store/outbox-store.js';
+export type {
+  CountingEvent,
+  EventParkedEvent,
+  EventUnparkedEvent,
+  GapOpenEvent,
+} from './core/exactly-once/gated-handler.js';
 
 // The server's monitoring endpoints
-export { StanLag, StanMonitoring } from './monitoring/index.js';
+export { StanLag, StanMonitoring } from './stan-monitoring/index.js';
 export type {
   ChannelLimits,
   Channelsz,
@@ -191,7 +196,7 @@ export type {
   Storez,
   SubscriptionLag,
   Subscriptionz,
-} from './monitoring/index.js';
+} from './stan-monitoring/index.js';
 
 // Dead letters
 export { decodePayload, parseDeadLetter, replaySubject } from './core/dead-letters/dead-letter.js';

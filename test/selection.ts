@@ -15,7 +15,7 @@ export const slow = {
     'asyncapi/',
     'broker/',
     'cli/',
-    'core/{encoded-data,released-formats}',
+    'core/{util/encoded-data,released-formats}',
     'core/cron/cron-schedule',
     'core/outbox/relay',
     'core/payload/headers',

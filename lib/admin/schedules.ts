@@ -1,13 +1,13 @@
-import { getServiceName, ownSubscriptions } from '../core/channel-info.js';
-import type { ChannelInfo } from '../core/channel-info.js';
 import { encodeManualRun, isScheduledEvent } from '../core/cron/cron-event.js';
 import { parseSchedules } from '../core/cron/stored-schedules.js';
 import type { StoredSchedule } from '../core/cron/stored-schedules.js';
 import { AdminError } from '../core/errors/admin.js';
-import { listReportedSchedules } from '../core/handler-timing.js';
-import { inParallel } from '../core/in-parallel.js';
 import { getSchedulesSubject } from '../core/options/service.js';
 import { subjectProblem } from '../core/options/subscription.js';
+import { getServiceName, ownSubscriptions } from '../core/reports/channel-info.js';
+import type { ChannelInfo } from '../core/reports/channel-info.js';
+import { listReportedSchedules } from '../core/reports/handler-timing.js';
+import { inParallel } from '../core/util/in-parallel.js';
 import type * as Api from './api/schedules.js';
 import type { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
 import { EventTracer } from './events/event-tracer.js';

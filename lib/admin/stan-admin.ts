@@ -1,11 +1,13 @@
 import { parseMonitoringUrls } from '../core/environment/environment.js';
 import { InvalidOptionError } from '../core/errors/options.js';
+import { maxTimerMs } from '../core/options/bounds.js';
 import { uniqueClientId } from '../core/options/connection.js';
+import { assertKnownNames } from '../core/options/read-options.js';
 import { resolveConnectionPart } from '../core/options/resolve-server.js';
-import { assertKnownNames, isObject, maxTimerMs } from '../core/options/rules.js';
+import { isObject } from '../core/options/rules.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
-import { StanMonitoring } from '../monitoring/index.js';
-import { isHttpUrls } from '../monitoring/monitoring-options.js';
+import { StanMonitoring } from '../stan-monitoring/index.js';
+import { isHttpUrls } from '../stan-monitoring/monitoring-options.js';
 import type { ActionResult } from './api/common.js';
 import type { StanAdminDeadLetters } from './api/dead-letters.js';
 import type { EventPage, EventQuery } from './api/events.js';

@@ -1,12 +1,13 @@
 import type { Duplex } from 'node:stream';
 
-import { Mutex } from '../core/synchronization.js';
-import type { Clock } from './clock/clock.js';
-import { durationToMs, VirtualClock } from './clock/virtual-clock.js';
-import type { Duration } from './clock/virtual-clock.js';
-import { RealClock } from './clock/real-clock.js';
+import { Mutex } from '../core/util/synchronization.js';
 import { asError, BrokerOptionError, BrokerStartError } from './base/errors.js';
 import { setTimeout } from './base/real-timers.js';
+import { randomId } from './base/strings.js';
+import type { Clock } from './clock/clock.js';
+import { RealClock } from './clock/real-clock.js';
+import { durationToMs, VirtualClock } from './clock/virtual-clock.js';
+import type { Duration } from './clock/virtual-clock.js';
 import type { BrokerEventListener } from './events/broker-events.js';
 import { EventFeed } from './events/broker-events.js';
 import { BrokerFaults } from './faults/broker-faults.js';
@@ -20,7 +21,6 @@ import { resolveBrokerOptions } from './options/resolve-broker-options.js';
 import type { ResolvedBrokerOptions } from './options/resolve-broker-options.js';
 import type { StanBrokerOptions } from './options/stan-broker.options.js';
 import { settle } from './settle.js';
-import { randomId } from './base/strings.js';
 import { StreamingServer } from './streaming/streaming-server.js';
 
 /** How often, and at what interval, a restart retries binding its port. */

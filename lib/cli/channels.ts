@@ -1,8 +1,8 @@
-import { formatBytes } from '../core/format.js';
-import { getServiceName } from '../core/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../core/channel-info.js';
 import { isInternal } from '../admin/shared/internal-subscriptions.js';
 import { readChannels } from '../admin/shared/session.js';
+import { getServiceName } from '../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../core/reports/channel-info.js';
+import { formatBytes } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';

@@ -1,9 +1,9 @@
-import { getServiceName } from '../core/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/channel-info.js';
-import type { RunningInstance } from '../core/failing-events.js';
 import { correctOffline, toServiceLag } from '../admin/doctor/subscriptions.js';
 import { isInternal } from '../admin/shared/internal-subscriptions.js';
 import { readChannels } from '../admin/shared/session.js';
+import type { RunningInstance } from '../core/instances/instance-query.js';
+import { getServiceName } from '../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/reports/channel-info.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, createUnavailableReporter, isJetStream, withChannels } from './shared/connection.js';

@@ -1,6 +1,5 @@
 import type { Command } from 'commander';
 
-import { formatBytes } from '../core/format.js';
 import { StanAdmin } from '../admin/index.js';
 import type { OutboxDiscardAllRequest, OutboxItem, OutboxRequest, StanAdminOutbox } from '../admin/index.js';
 import { formatAge } from '../admin/shared/format.js';
@@ -8,6 +7,7 @@ import { formatPayload } from '../admin/shared/payload.js';
 import { plural } from '../core/errors/describe.js';
 import { printable } from '../core/errors/printable.js';
 import { parseText } from '../core/options/parse-settings.js';
+import { formatBytes } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';
 import { acceptConnectionFlags } from './shared/connection.js';

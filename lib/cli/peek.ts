@@ -1,15 +1,15 @@
-import type { ChannelInfo } from '../core/channel-info.js';
-import type { Driver } from '../core/driver/driver.js';
-import { isPattern } from '../core/options/subject-patterns.js';
 import type { StoredMessage } from '../admin/shared/channel-reader.js';
 import { readLast, readMessages } from '../admin/shared/channel-reader.js';
+import { formatAge } from '../admin/shared/format.js';
+import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
+import type { Driver } from '../core/driver/driver.js';
+import { isPattern } from '../core/options/subject-patterns.js';
+import type { ChannelInfo } from '../core/reports/channel-info.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addChannelFlags, createEventFormatter, withExistingChannel } from './shared/events.js';
-import { formatAge } from '../admin/shared/format.js';
 import { printJson, printTable } from './shared/output.js';
-import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
 import { createProgram, onRun, runProgram, toSequence } from './shared/program.js';
 
 interface PeekOptions extends ConnectionFlags {

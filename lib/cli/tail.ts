@@ -1,14 +1,14 @@
-import { HandledMemory } from '../core/delivery/settled-memory.js';
+import { readRequest, toStored } from '../admin/shared/channel-reader.js';
+import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
+import { HandledMemory } from '../core/delivery/handled-memory.js';
 import type { DriverMessage } from '../core/driver/driver.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { StartAt } from '../core/options/subscription.js';
-import { readRequest, toStored } from '../admin/shared/channel-reader.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addChannelFlags, createEventFormatter, withExistingChannel } from './shared/events.js';
 import { printJsonLine } from './shared/output.js';
-import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
 import { createProgram, onRun, runProgram } from './shared/program.js';
 import { untilStopped } from './shared/watch.js';
 

@@ -1,9 +1,10 @@
 import type { CanActivate, DynamicModule, FactoryProvider, Type } from '@nestjs/common';
 import type { StanAdminOptions } from '../admin/index.js';
-import { InvalidOptionError } from '../core/errors/options.js';
-import { assertKnownNames, isObject } from '../core/options/rules.js';
-import { isHostName } from './server/access.js';
 import { isRedactableName } from '../admin/shared/redactor.js';
+import { InvalidOptionError } from '../core/errors/options.js';
+import { assertKnownNames } from '../core/options/read-options.js';
+import { isObject } from '../core/options/rules.js';
+import { isHostName } from './server/access.js';
 
 /**
  * A Nest guard: a class, which the module instantiates, or an instance.

@@ -1,7 +1,7 @@
-import type { Clock } from '../core/clock.js';
 import type { BrokerNames, Driver, DriverFactory } from '../core/driver/driver.js';
 import { driverFactoryKey } from '../core/options/connection.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
+import type { Clock } from '../core/util/clock.js';
 import { stanBroker, StanDriver } from './stan/stan-driver.js';
 
 /**

@@ -1,17 +1,18 @@
 import { driverChoice } from '../core/driver/driver.js';
 import { InvalidOptionError } from '../core/errors/options.js';
-import { getDefaults, getOptionNames, optionName, readOptionGroup } from '../core/options/rules.js';
-import type { OptionLocation } from '../core/options/rules.js';
-import { covers } from '../core/options/subject-patterns.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
+import { getDefaults, optionName, readOptionGroup } from '../core/options/read-options.js';
+import type { OptionLocation } from '../core/options/read-options.js';
+import { getOptionNames } from '../core/options/rules.js';
+import { covers } from '../core/options/subject-patterns.js';
 import { JetStreamDriver, jetStreamBroker } from '../drivers/jetstream/jetstream-driver.js';
-import { toStreamName } from '../drivers/jetstream/jetstream-streams.js';
 import {
   JetStreamNamedStreamOptions,
   JetStreamOptions,
   JetStreamStreamOptions,
 } from '../drivers/jetstream/jetstream-options.js';
 import type { DeclaredStream, StreamSettings } from '../drivers/jetstream/jetstream-options.js';
+import { toStreamName } from '../drivers/jetstream/jetstream-streams.js';
 
 /**
  * Selects JetStream as the `driver` of `ServerStan`, `ClientStan` or `StanModule`. Handlers, options and delivery rules

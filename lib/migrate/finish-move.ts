@@ -1,23 +1,23 @@
 import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
-import type { ChannelLimits, Clientz } from '../monitoring/index.js';
+import { getChannelLimits } from '../stan-monitoring/channel-limits.js';
+import type { ChannelLimits, Clientz } from '../stan-monitoring/index.js';
+import { readAfterCatchUp } from './endpoints/catch-up.js';
 import type { ChannelState } from './endpoints/channel-state.js';
 import { readChannels } from './endpoints/channel-state.js';
-import { getChannelLimits } from '../monitoring/channel-limits.js';
 import type { CopiedStream, StreamConfig } from './endpoints/copied-stream.js';
 import { getDuplicateWindow, hasCopyLimits, metadataNames, updateCopiedStream } from './endpoints/copied-stream.js';
-import { assertPreflight } from './preflight/preflight.js';
+import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 import { createLagError } from './endpoints/lag-error.js';
-import { readAfterCatchUp } from './endpoints/catch-up.js';
 import { findLiveClients } from './endpoints/live-clients.js';
 import { MigrationError } from './endpoints/migration.error.js';
 import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
 import { assertLeader } from './endpoints/same-system.js';
 import { estimateMaxBytes } from './endpoints/stream-size.js';
-import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
-import type { FoundConsumer } from './positions/moved-consumer.js';
 import { isOwnClient } from './endpoints/tool-names.js';
+import type { FoundConsumer } from './positions/moved-consumer.js';
+import { assertPreflight } from './preflight/preflight.js';
 
 /** How long STAN must receive no events. */
 const quietMs = 2_000;

@@ -1,21 +1,21 @@
 import { isForbidden } from '../drivers/jetstream/jetstream-api.js';
-import type { ChannelLimits } from '../monitoring/index.js';
-import type { Reader, Service } from './positions/service.js';
-import { listServices, readSubscriptions } from './positions/list-services.js';
+import { getChannelLimits } from '../stan-monitoring/channel-limits.js';
+import type { ChannelLimits } from '../stan-monitoring/index.js';
 import { ownedError } from './copy/closed-stream.js';
-import { inFlightWarnings } from './positions/in-flight-warnings.js';
-import { bytesBehind, completeNewStreams, runPreflight, createPreflightError } from './preflight/preflight.js';
-import type { NewStreams } from './preflight/preflight.js';
-import { allSteps, permissionProblems } from './preflight/permissions.js';
-import { toConsumerRef } from './positions/moved-consumer.js';
 import type { ChannelState } from './endpoints/channel-state.js';
 import { readChannels } from './endpoints/channel-state.js';
-import { getChannelLimits } from '../monitoring/channel-limits.js';
+import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
 import type { MigrationError } from './endpoints/migration.error.js';
 import { getMaxPayload } from './endpoints/native-client.js';
 import { getEventMismatchWarnings } from './endpoints/same-events.js';
-import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
 import { isOwnClient, createProbeClientId } from './endpoints/tool-names.js';
+import { inFlightWarnings } from './positions/in-flight-warnings.js';
+import { listServices, readSubscriptions } from './positions/list-services.js';
+import { toConsumerRef } from './positions/moved-consumer.js';
+import type { Reader, Service } from './positions/service.js';
+import { allSteps, permissionProblems } from './preflight/permissions.js';
+import { bytesBehind, completeNewStreams, runPreflight, createPreflightError } from './preflight/preflight.js';
+import type { NewStreams } from './preflight/preflight.js';
 
 export interface MovePlan {
   readonly channels: readonly ChannelState[];

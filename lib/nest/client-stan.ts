@@ -3,9 +3,6 @@ import { ClientProxy } from '@nestjs/microservices';
 import type { ReadPacket, WritePacket } from '@nestjs/microservices';
 import type { Observable } from 'rxjs';
 
-import { backoffDelayMs } from '../core/backoff.js';
-import { isDoneWithin, systemClock } from '../core/clock.js';
-import type { ClockTimer } from '../core/clock.js';
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import {
   DrainTimeoutError,
@@ -14,17 +11,20 @@ import {
   StanClosedError,
 } from '../core/errors/connection.js';
 import { plural } from '../core/errors/describe.js';
-import { GuardedTelemetry, getServerAddress } from '../core/observe/telemetry.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
+import { GuardedTelemetry, getServerAddress } from '../core/observe/telemetry.js';
+import type { ResolvedConnectionOptions } from '../core/options/connection.js';
+import type { PublishReceipt } from '../core/options/publish.js';
 import { resolveClientOptions } from '../core/options/resolve-server.js';
 import type { ResolvedClientOptions, StanClientOptions } from '../core/options/server-and-client.js';
-import type { ResolvedConnectionOptions } from '../core/options/connection.js';
 import { createEncoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
-import type { PublishReceipt } from '../core/options/publish.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { Publisher } from '../core/publishing/publisher.js';
+import { backoffDelayMs } from '../core/util/backoff.js';
+import { isDoneWithin, systemClock } from '../core/util/clock.js';
+import type { ClockTimer } from '../core/util/clock.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { ClientConnection } from './client/client-connection.js';

@@ -1,9 +1,9 @@
 import type { StanPublishContract } from '../core/options/publish.js';
+import { assertObjectIfSet } from '../core/options/read-options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { ContractRules } from '../core/payload/contract-rules.js';
 import type { ContractOptions } from '../core/payload/contract-rules.js';
 import type { InputOf, OutputOf, PayloadSchema, VersionedPayload } from '../core/payload/schemas.js';
-import { assertObjectIfSet } from '../core/options/rules.js';
 import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- a map of any events, and a handler with any further arguments */

@@ -2,19 +2,19 @@ import { AsyncResource } from 'node:async_hooks';
 import { isObservable, lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
-import { setImmediate } from '../core/clock.js';
+import type { BatchFailure, InboxRecord } from '../core/batches/batch-inbox.js';
+import type { BatchRun } from '../core/batches/batch-run.js';
+import { BatchWrites } from '../core/batches/batch-writes.js';
+import { findRollback, InstanceSnapshot, watchItem } from '../core/batches/rolled-back-instances.js';
 import { BatchRerunError } from '../core/errors/delivery.js';
 import { ignoreRejection } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { EventStoreError } from '../core/errors/stores-and-tools.js';
-import type { BatchFailure, InboxRecord } from '../core/inbox/batch-inbox.js';
-import type { BatchRun } from '../core/inbox/batch-run.js';
-import { BatchSlots } from '../core/inbox/batch-slots.js';
-import { getMessageId } from '../core/inbox/gated-handler.js';
-import { findRollback, InstanceSnapshot, watchItem } from '../core/inbox/rolled-back-instances.js';
-import { checkForRoundedKey } from '../core/inbox/rounded-keys.js';
+import { getMessageId } from '../core/exactly-once/gated-handler.js';
+import { checkForRoundedKey } from '../core/exactly-once/rounded-keys.js';
 import { resolveBatchOptions } from '../core/options/batch.js';
 import type { ResolvedBatchOptions, StanBatchOptions } from '../core/options/batch.js';
+import { setImmediate } from '../core/util/clock.js';
 import { isStanContext } from './stan-context.js';
 import type { StanContext } from './stan-context.js';
 
@@ -26,7 +26,7 @@ import type { StanContext } from './stan-context.js';
  */
 export class StanBatch<Item, Tx = unknown> {
   private readonly options: ResolvedBatchOptions;
-  private readonly slots: BatchSlots;
+  private readonly writes: BatchWrites;
   private readonly queue: Entry<Item>[] = [];
   /** The parts of failed writes, which go before `queue`. */
   private readonly retries: Entry<Item>[] = [];
@@ -39,7 +39,7 @@ export class StanBatch<Item, Tx = unknown> {
     if (typeof write !== 'function')
       throw new InvalidOptionError('write', 'a function (items, tx) => Promise', write, { owner: 'StanBatch' });
     this.options = resolveBatchOptions(options);
-    this.slots = new BatchSlots(this.options.concurrency, () => this.schedule());
+    this.writes = new BatchWrites(this.options.concurrency, () => this.schedule());
   }
 
   /** @internal */
@@ -92,7 +92,7 @@ export class StanBatch<Item, Tx = unknown> {
   }
 
   private schedule(): void {
-    if (this.isScheduled || this.queue.length + this.retries.length === 0 || !this.slots.hasFree()) return;
+    if (this.isScheduled || this.queue.length + this.retries.length === 0 || !this.writes.hasFree()) return;
     this.isScheduled = true;
     rootContext.runInAsyncScope(() => setImmediate(() => void this.runNext()));
   }
@@ -101,7 +101,7 @@ export class StanBatch<Item, Tx = unknown> {
   private async runNext(): Promise<void> {
     const entries = this.dequeue();
     this.isScheduled = false;
-    const release = entries.length === 0 ? undefined : this.slots.take(entries.flatMap(({ run }) => run ?? []));
+    const release = entries.length === 0 ? undefined : this.writes.take(entries.flatMap(({ run }) => run ?? []));
     this.schedule();
     if (release === undefined) return;
     const snapshot = new InstanceSnapshot();

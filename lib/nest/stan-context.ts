@@ -3,14 +3,14 @@ import type { ExecutionContext } from '@nestjs/common';
 import { BaseRpcContext } from '@nestjs/microservices';
 import { inspect } from 'node:util';
 
-import { nsPerMs } from '../core/clock.js';
+import { BatchRun } from '../core/batches/batch-run.js';
+import type { BatchScope } from '../core/batches/batch-run.js';
 import type { HandlerDelivery } from '../core/delivery/run.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
-import { BatchRun } from '../core/inbox/batch-run.js';
-import type { BatchScope } from '../core/inbox/batch-run.js';
-import { retainShape } from '../core/kept-shapes.js';
 import { mergeHeaders } from '../core/payload/codec.js';
+import { nsPerMs } from '../core/util/clock.js';
+import { retainShape } from '../core/util/kept-shapes.js';
 
 /**
  * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.

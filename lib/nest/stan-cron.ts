@@ -1,6 +1,6 @@
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { CronDeclaration } from '../core/options/cron.js';
-import { assertObjectIfSet } from '../core/options/rules.js';
+import { assertObjectIfSet } from '../core/options/read-options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { cronKey } from './metadata/handler-metadata.js';
 import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';

@@ -1,8 +1,8 @@
 import { EventPattern } from '@nestjs/microservices';
 
 import { InvalidOptionError, MessagePatternUnsupportedError } from '../core/errors/options.js';
+import { assertObjectIfSet } from '../core/options/read-options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
-import { assertObjectIfSet } from '../core/options/rules.js';
 import { clearExtras, getDeclarations, declarationsKey, getNestPatterns } from './metadata/handler-metadata.js';
 import type { DeclaredPattern, MethodDeclarations, NestPatterns } from './metadata/handler-metadata.js';
 import { rememberDecorated } from './metadata/replaced-methods.js';

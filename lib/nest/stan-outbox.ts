@@ -2,27 +2,28 @@ import type { OnApplicationBootstrap, OnModuleDestroy } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import type { Subscription } from 'rxjs';
 
-import { systemClock } from '../core/clock.js';
-import type { Clock } from '../core/clock.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publish.js';
-import type { StanEventStore } from '../core/event-store.js';
-import { assertObjectIfSet, isObject } from '../core/options/rules.js';
+import { assertObjectIfSet } from '../core/options/read-options.js';
+import { isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
-import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/outbox-store.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
-import type { EncodedEvent } from '../core/publishing/publisher.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
-import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store-timeout.js';
+import type { EncodedEvent } from '../core/publishing/publisher.js';
+import type { StanEventStore } from '../core/store/event-store.js';
+import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
+import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
+import { systemClock } from '../core/util/clock.js';
+import type { Clock } from '../core/util/clock.js';
 import type { ClientStan } from './client-stan.js';
 import { checkStoreSetup } from './diagnostics/store-setup.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
-import { assertPattern } from './metadata/handler-metadata.js';
 import { SafeLogger } from './log/log.js';
+import { assertPattern } from './metadata/handler-metadata.js';
 
 /**
  * The transactional outbox of a service: an event is stored in the app's own transaction, and published if and only if that

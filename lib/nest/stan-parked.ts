@@ -1,8 +1,8 @@
 import { InvalidOptionError } from '../core/errors/options.js';
-import type { EntityVersion, ParkedEvent, StanEventStore } from '../core/event-store.js';
-import { inTransaction } from '../core/inbox/gated-handler.js';
-import { toStoreKey } from '../core/store-keys.js';
-import { assertObjectIfSet } from '../core/options/rules.js';
+import { inTransaction } from '../core/exactly-once/gated-handler.js';
+import { assertObjectIfSet } from '../core/options/read-options.js';
+import type { EntityVersion, ParkedEvent, StanEventStore } from '../core/store/event-store.js';
+import { toStoreKey } from '../core/store/store-keys.js';
 
 /**
  * Lists the events of one service that are parked because an earlier version is missing, and resolves gaps that will

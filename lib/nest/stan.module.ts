@@ -2,21 +2,22 @@ import { ConfigurableModuleBuilder, Inject, Module } from '@nestjs/common';
 import type { DynamicModule, FactoryProvider, InjectionToken, Provider, ValueProvider } from '@nestjs/common';
 
 import { InvalidOptionError } from '../core/errors/options.js';
-import { assertObjectIfSet, isObject } from '../core/options/rules.js';
-import type { StanClientOptions } from '../core/options/server-and-client.js';
 import type { StanPublishContract } from '../core/options/publish.js';
-import { StanLag } from '../monitoring/index.js';
+import { assertObjectIfSet } from '../core/options/read-options.js';
+import { isObject } from '../core/options/rules.js';
+import type { StanClientOptions } from '../core/options/server-and-client.js';
+import { StanLag } from '../stan-monitoring/index.js';
 import { ClientStan } from './client-stan.js';
 import { clientContractToken } from './event-contract.js';
 import type { ClientContract } from './event-contract.js';
+import { StanHealthIndicator } from './health/stan-health.indicator.js';
 import { namedServiceToken } from './module/named-service.js';
 import type { NamedService } from './module/named-service.js';
+import { resolveSettings } from './module/service-options.js';
+import type { ServiceSettings, StanServiceOptions } from './module/service-options.js';
+import { createClient, createServiceProviders, settingsToken } from './module/service-providers.js';
 import { ServerStan } from './server-stan.js';
 import { StanOutbox } from './stan-outbox.js';
-import { StanHealthIndicator } from './health/stan-health.indicator.js';
-import { resolveSettings } from './module/service-options.js';
-import { createClient, createServiceProviders, settingsToken } from './module/service-providers.js';
-import type { ServiceSettings, StanServiceOptions } from './module/service-options.js';
 
 const extras: StanModuleExtras = { name: undefined, isGlobal: false, contract: undefined };
 

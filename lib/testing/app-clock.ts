@@ -1,7 +1,7 @@
 import type { TimerPurpose } from '../broker/clock/clock.js';
 import type { VirtualClock } from '../broker/clock/virtual-clock.js';
-import { systemClock } from '../core/clock.js';
-import type { Clock, ClockTimer } from '../core/clock.js';
+import { systemClock } from '../core/util/clock.js';
+import type { Clock, ClockTimer } from '../core/util/clock.js';
 
 /**
  * The clock of an app under test: real time plus `advance()`. A short retry delay elapses by itself, and a long one

@@ -2,8 +2,8 @@ import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Advance, ParkedEvent, StanEventStore, VersionedEntity } from '../core/event-store.js';
-import { recordInboxIds } from '../core/inbox/record-inbox-ids.js';
+import { recordInboxIds } from '../core/batches/record-inbox-ids.js';
+import type { Advance, ParkedEvent, StanEventStore, VersionedEntity } from '../core/store/event-store.js';
 
 /**
  * What every event store must do, as cases for any test runner:

@@ -1,8 +1,8 @@
 import { performance, setTimeout } from '../broker/base/real-timers.js';
 import { VirtualClock } from '../broker/clock/virtual-clock.js';
 import type { StanBroker } from '../broker/index.js';
-import { isDoneWithin } from '../core/clock.js';
-import type { Clock } from '../core/clock.js';
+import { isDoneWithin } from '../core/util/clock.js';
+import type { Clock } from '../core/util/clock.js';
 import type { ServerStan } from '../nest/server-stan.js';
 import type { StanOutbox } from '../nest/stan-outbox.js';
 import { createAppClock } from './app-clock.js';

@@ -1,4 +1,4 @@
-import { StanEventStore } from '../core/event-store.js';
+import { StanEventStore } from '../core/store/event-store.js';
 import type {
   Advance,
   EntityVersion,
@@ -8,9 +8,9 @@ import type {
   ParkedStream,
   ParkedQuery,
   VersionedEntity,
-} from '../core/event-store.js';
-import type { OutboxStore } from '../core/outbox-store.js';
-import { Mutex } from '../core/synchronization.js';
+} from '../core/store/event-store.js';
+import type { OutboxStore } from '../core/store/outbox-store.js';
+import { Mutex } from '../core/util/synchronization.js';
 import { MemoryOutbox } from './memory-outbox.js';
 
 /**

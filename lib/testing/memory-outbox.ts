@@ -8,7 +8,7 @@ import type {
   OutboxStats,
   OutboxStore,
   StoredOutboxEvent,
-} from '../core/outbox-store.js';
+} from '../core/store/outbox-store.js';
 
 /** The outbox of one service in a `MemoryEventStore`. Outside of the store's own transactions, changes apply at once. */
 export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {

@@ -3,8 +3,14 @@ import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 
-import type { StanEventStore } from '../core/event-store.js';
-import type { NewOutboxEvent, OutboxEvent, OutboxQuery, OutboxStore, StoredOutboxEvent } from '../core/outbox-store.js';
+import type { StanEventStore } from '../core/store/event-store.js';
+import type {
+  NewOutboxEvent,
+  OutboxEvent,
+  OutboxQuery,
+  OutboxStore,
+  StoredOutboxEvent,
+} from '../core/store/outbox-store.js';
 import type { EventStoreCase } from './event-store-contract.js';
 
 /**

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { StanMonitoring } from '../../lib/monitoring/index.js';
+import { StanMonitoring } from '../../lib/stan-monitoring/index.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 

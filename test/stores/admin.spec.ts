@@ -5,7 +5,7 @@ import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { describe, expect, it, vi } from 'vitest';
 import { openDatabase } from '../../lib/cli/shared/database.js';
-import { isDoneWithin } from '../../lib/core/clock.js';
+import { isDoneWithin } from '../../lib/core/util/clock.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';

@@ -1,6 +1,6 @@
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
-import { InboxGate } from '../../lib/core/inbox/inbox-gate.js';
+import { InboxGate } from '../../lib/core/exactly-once/inbox-gate.js';
 import { PostgresEventStore, fromPg } from '../../lib/stores/postgres/index.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';

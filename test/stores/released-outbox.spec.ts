@@ -7,7 +7,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { describe, expect, it } from 'vitest';
-import { systemClock } from '../../lib/core/clock.js';
+import { systemClock } from '../../lib/core/util/clock.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { listenerFor } from '../support/contract.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';

@@ -1,4 +1,4 @@
-import type { Clock, ClockTimer } from '../../lib/core/clock.js';
+import type { Clock, ClockTimer } from '../../lib/core/util/clock.js';
 
 interface PendingTimer {
   readonly dueMs: number;

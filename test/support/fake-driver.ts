@@ -12,7 +12,7 @@ import type {
 import { NotConnectedError, SessionLostError, StanClosedError } from '../../lib/core/errors/connection.js';
 import { PublishRefusedError } from '../../lib/core/errors/publish.js';
 import type { StanError } from '../../lib/core/errors/base.js';
-import type { EncodedData } from '../../lib/core/encoded-data.js';
+import type { EncodedData } from '../../lib/core/util/encoded-data.js';
 import type { StartAt } from '../../lib/core/options/subscription.js';
 
 /** One publish attempt. The test decides its outcome unless `acksAtOnce` is set. */

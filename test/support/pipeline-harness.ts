@@ -2,7 +2,7 @@ import type { DeadLetter } from '../../lib/core/dead-letters/dead-letter.js';
 import type { DeliveryEvent } from '../../lib/core/delivery/delivery-event.js';
 import { DeliveryPipeline } from '../../lib/core/delivery/delivery-pipeline.js';
 import type { Run } from '../../lib/core/delivery/run.js';
-import type { Limit } from '../../lib/core/delivery/limit.js';
+import type { Limit } from '../../lib/core/limits/limit.js';
 import { resolveSubscriptionOptions } from '../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../lib/core/options/subscription.js';
 import { decodeJson } from '../../lib/core/payload/codec.js';

@@ -1,5 +1,5 @@
-import type { StanEventStore } from '../../core/event-store.js';
 import type { StanConnectionOptions } from '../../core/options/connection.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
 
 /**
  * The options of `StanAdmin`. Those for the connection mean the same as on `ServerStan`, but `clusterId` defaults to

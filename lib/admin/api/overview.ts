@@ -1,4 +1,4 @@
-import type { HandlerTiming } from '../../core/handler-timing.js';
+import type { HandlerTiming } from '../../core/reports/handler-timing.js';
 import type { UnavailableSource } from './common.js';
 
 /**

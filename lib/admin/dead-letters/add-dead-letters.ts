@@ -1,12 +1,12 @@
-import { getServiceName, isAcked } from '../../core/channel-info.js';
-import type { ChannelSource } from '../../core/channel-info.js';
 import { maxDeadLetterRequests, withRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
-import { parsePauses } from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
-import { inParallel } from '../../core/in-parallel.js';
+import { parsePauses } from '../../core/instances/pauses.js';
+import type { StanPause } from '../../core/instances/pauses.js';
+import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
+import type { ChannelSource } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type { ActionResult } from '../api/common.js';
 import type { DeadLetterAddRequest } from '../api/dead-letters.js';
 import { findControl, toMissingControlError } from '../pauses/control-channel.js';

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { STATUS_CODES } from 'node:http';
-import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters/dead-letter.js';
 import { newestDeadLetterVersion, parseDoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
-import { shortenMessage } from '../../core/format.js';
+import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
+import { shortenMessage } from '../../core/util/format.js';
 import type { DeadLetterCause, DeadLetterGroup, StoredDeadLetter } from '../api/dead-letters.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 

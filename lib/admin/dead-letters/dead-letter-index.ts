@@ -1,14 +1,14 @@
-import type { ChannelInfo } from '../../core/channel-info.js';
-import { DeadLetterAssembler, parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import { newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters/dead-letter.js';
 import type { DoneMarker } from '../../core/dead-letters/dead-letter.js';
+import { DeadLetterAssembler, parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import type { Driver } from '../../core/driver/driver.js';
-import { inParallel } from '../../core/in-parallel.js';
-import { Mutex } from '../../core/synchronization.js';
+import type { ChannelInfo } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
+import { Mutex } from '../../core/util/synchronization.js';
+import { ReadError } from '../../drivers/shared/read-events.js';
 import type { StoredDeadLetter } from '../api/dead-letters.js';
 import { readLast, readMessages } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
-import { ReadError } from '../../drivers/shared/read-events.js';
 import { getGroupId, readMarker, toEntry, toGroupLabel } from './dead-letter-entry.js';
 
 /** The dead letters of a queue without their payloads. Each refresh reads only the messages that are new. */

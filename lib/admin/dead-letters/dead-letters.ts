@@ -1,9 +1,9 @@
-import { getServiceName } from '../../core/channel-info.js';
-import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import { decodePayload, replaySubject } from '../../core/dead-letters/dead-letter.js';
+import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
 import { isObject } from '../../core/options/rules.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ActionResult, PageQuery } from '../api/common.js';
 import type * as Api from '../api/dead-letters.js';
 import * as is from '../shared/arguments.js';

@@ -1,5 +1,5 @@
-import type { ChannelInfo } from '../../core/channel-info.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
+import type { ChannelInfo } from '../../core/reports/channel-info.js';
 
 /**
  * Finds dead-letter channels by the replay channel that a service opens next to each.

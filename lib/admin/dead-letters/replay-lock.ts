@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
-import { nsPerMs } from '../../core/clock.js';
-import { errorText } from '../../core/errors/describe.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
+import { errorText } from '../../core/errors/describe.js';
+import { nsPerMs } from '../../core/util/clock.js';
+import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isAlreadyExists } from '../../drivers/jetstream/jetstream-api.js';
 import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
-import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import type { AdminContext } from '../shared/context.js';
 import { toolPrefix } from '../shared/internal-subscriptions.js';
 import type { BrokerConnection } from '../shared/session.js';

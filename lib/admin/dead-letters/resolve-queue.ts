@@ -1,11 +1,11 @@
-import { getServiceName } from '../../core/channel-info.js';
-import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
 import { replayedSubject, replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { listed } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
 import { subjectProblem } from '../../core/options/subscription.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource } from '../../core/reports/channel-info.js';
 import type { DeadLetterQueueQuery } from '../api/dead-letters.js';
 import type { AdminContext } from '../shared/context.js';
 import { ignoreUnavailable, readChannels } from '../shared/session.js';

@@ -1,10 +1,10 @@
-import { getServiceName } from '../../core/channel-info.js';
-import type { ChannelInfo } from '../../core/channel-info.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { errorText } from '../../core/errors/describe.js';
-import { inParallel } from '../../core/in-parallel.js';
-import { omitRetriedGaps } from '../../core/inbox/retried-versions.js';
+import { omitRetriedGaps } from '../../core/exactly-once/retried-versions.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { ChannelInfo } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type { DeadLetterQueueOverview, Overview, OverviewQuery } from '../api/overview.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';

@@ -1,4 +1,4 @@
-import type { ChannelInfo } from '../../core/channel-info.js';
+import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
 import { getNextEvent } from '../../drivers/jetstream/reading/copied-times.js';
 import { readFirst } from '../shared/channel-reader.js';

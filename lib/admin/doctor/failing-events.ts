@@ -1,10 +1,10 @@
-import { getServiceName, isAcked } from '../../core/channel-info.js';
-import type { SubscriptionFacts } from '../../core/channel-info.js';
 import { plural } from '../../core/errors/describe.js';
 import { deadLetterCommand, formatShellOption } from '../../core/errors/shell-command.js';
-import { longFailureMs, maxReportedPerHandler } from '../../core/failing-events.js';
-import type { FailingEvent } from '../../core/failing-events.js';
+import { longFailureMs, maxReportedPerHandler } from '../../core/instances/instance-query.js';
+import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getControlSubject } from '../../core/options/service.js';
+import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
+import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { findControl } from '../pauses/control-channel.js';
 import { formatAge } from '../shared/format.js';
 import { findProblems, splitProblem } from './reported-problems.js';

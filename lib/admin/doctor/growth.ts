@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
-import { inParallel } from '../../core/in-parallel.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import type { ReadEventTime } from './event-times.js';

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { diffHandlers, haveCommonSubject, listHandlers } from '../../core/group-members.js';
-import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
+import { diffHandlers, haveCommonSubject, listHandlers } from '../../core/instances/group-members.js';
+import type { GroupHandlers, HandlerBySubject } from '../../core/instances/group-members.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 
 /** Finds different services that share a queue group. */

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
-import { inParallel } from '../../core/in-parallel.js';
-import { stallLimitMs } from '../../core/problems.js';
+import type { ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { stallLimitMs } from '../../core/reports/problems.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import { toKey } from './snapshot.js';

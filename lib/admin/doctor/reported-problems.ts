@@ -1,7 +1,7 @@
-import { getServiceName } from '../../core/channel-info.js';
-import type { SubscriptionFacts } from '../../core/channel-info.js';
-import type { ReportedProblem } from '../../core/failing-events.js';
+import type { ReportedProblem } from '../../core/instances/instance-query.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { filterByOwner } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
 

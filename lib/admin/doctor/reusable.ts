@@ -1,5 +1,5 @@
-import { systemClock } from '../../core/clock.js';
-import type { Clock } from '../../core/clock.js';
+import { systemClock } from '../../core/util/clock.js';
+import type { Clock } from '../../core/util/clock.js';
 
 /**
  * A result that later calls may reuse for `maxAgeMs`. After half of that time a call renews it in the background, so a

@@ -1,10 +1,10 @@
-import { formatBytes } from '../../core/format.js';
-import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
-import { getServiceName } from '../../core/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { plural } from '../../core/errors/describe.js';
 import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
+import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { formatBytes } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';

@@ -1,13 +1,13 @@
-import { getServiceName } from '../../core/channel-info.js';
-import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/channel-info.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
-import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/failing-events.js';
-import type { GroupHandlers } from '../../core/group-members.js';
-import type { CronInfo } from '../../core/handler-timing.js';
-import type { OutboxStats } from '../../core/outbox-store.js';
-import type { ParkedEntity } from '../../core/store-admin.js';
+import type { GroupHandlers } from '../../core/instances/group-members.js';
+import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/instances/instance-query.js';
+import type { StanPause } from '../../core/instances/pauses.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { CronInfo } from '../../core/reports/handler-timing.js';
+import type { OutboxStats } from '../../core/store/outbox-store.js';
+import type { ParkedEntity } from '../../core/store/store-admin.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
-import type { Serverz } from '../../monitoring/index.js';
+import type { Serverz } from '../../stan-monitoring/index.js';
 import type { Finding } from '../api/overview.js';
 
 /** The input of the doctor's rules. */

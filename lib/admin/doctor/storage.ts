@@ -1,10 +1,10 @@
-import type { ChannelInfo } from '../../core/channel-info.js';
 import { plural } from '../../core/errors/describe.js';
-import { formatBytes } from '../../core/format.js';
+import type { ChannelInfo } from '../../core/reports/channel-info.js';
+import { formatBytes } from '../../core/util/format.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isForbidden, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
-import { requestEndpoint } from '../../monitoring/monitoring-request.js';
+import { requestEndpoint } from '../../stan-monitoring/monitoring-request.js';
 import type { Session } from '../shared/session.js';
 import { nearLimit } from './snapshot.js';
 import type { StorageState } from './snapshot.js';

@@ -1,8 +1,8 @@
 import { plural } from '../../core/errors/describe.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
-import { parseHandlerTiming } from '../../core/handler-timing.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
+import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
 import { formatAge } from '../shared/format.js';
 import type { Observation, Snapshot } from './snapshot.js';
 

@@ -1,9 +1,9 @@
-import { getServiceName } from '../../core/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
-import { maxReportedPerHandler } from '../../core/failing-events.js';
-import type { FailingEvent } from '../../core/failing-events.js';
-import { parseHandlerTiming } from '../../core/handler-timing.js';
-import { inParallel } from '../../core/in-parallel.js';
+import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
+import type { FailingEvent } from '../../core/instances/instance-query.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type {
   FailingEventInfo,
   ServiceLag,

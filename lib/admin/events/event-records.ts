@@ -1,5 +1,5 @@
-import type { EventRecords, RecordedEvent } from '../../core/event-records.js';
-import { getDeliveryId } from '../../core/inbox/gated-handler.js';
+import { getDeliveryId } from '../../core/exactly-once/gated-handler.js';
+import type { EventRecords, RecordedEvent } from '../../core/store/event-records.js';
 import type { EventQuery, EventRecord } from '../api/events.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { EventView } from '../shared/event-view.js';

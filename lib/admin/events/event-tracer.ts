@@ -1,5 +1,3 @@
-import { getServiceName, isAcked, ownSubscriptions } from '../../core/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
 import {
   decodePayload,
   isFromSubscription,
@@ -11,9 +9,11 @@ import {
 import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
-import type { FailingEvent } from '../../core/failing-events.js';
-import { inParallel } from '../../core/in-parallel.js';
+import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
+import { getServiceName, isAcked, ownSubscriptions } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '../api/events.js';
 import { toCause } from '../dead-letters/dead-letter-entry.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';

@@ -1,19 +1,19 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ownSubscriptions, findServicePattern } from '../../core/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
-import { activePauses, parsePauses, withoutPause, withPause } from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
 import { AdminError } from '../../core/errors/admin.js';
+import { activePauses, parsePauses, withoutPause, withPause } from '../../core/instances/pauses.js';
+import type { StanPause } from '../../core/instances/pauses.js';
+import { ownSubscriptions, findServicePattern } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
 import type { ActionResult } from '../api/common.js';
 import type { PauseRequest, ResumeRequest } from '../api/overview.js';
 import * as is from '../shared/arguments.js';
 import { readChannel } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
+import { describeLeftOut } from '../shared/failures.js';
 import { toIsoTime } from '../shared/format.js';
 import { requireChannel } from '../shared/session.js';
 import type { BrokerConnection } from '../shared/session.js';
-import { describeLeftOut } from '../shared/failures.js';
 import { lookUpControl, readPauses, toMissingControlError } from './control-channel.js';
 import { storePauses } from './store-pauses.js';
 

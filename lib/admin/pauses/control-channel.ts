@@ -1,8 +1,8 @@
-import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
-import { newerPausesVersion, parsePauses, pausesVersion } from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
 import { AdminError } from '../../core/errors/admin.js';
+import { newerPausesVersion, parsePauses, pausesVersion } from '../../core/instances/pauses.js';
+import type { StanPause } from '../../core/instances/pauses.js';
 import { getControlSubject } from '../../core/options/service.js';
+import type { ChannelInfo, ChannelSource } from '../../core/reports/channel-info.js';
 import { readLast } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
 import type { InstanceReports } from '../shared/instances.js';

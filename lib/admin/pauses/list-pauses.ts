@@ -1,7 +1,7 @@
-import { getServiceName } from '../../core/channel-info.js';
-import { activePauses } from '../../core/delivery/pauses.js';
-import { inParallel } from '../../core/in-parallel.js';
+import { activePauses } from '../../core/instances/pauses.js';
 import { getControlSubject } from '../../core/options/service.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type { Pause, PausedQuery, PausedResult } from '../api/overview.js';
 import * as is from '../shared/arguments.js';
 import { readConcurrency } from '../shared/channel-reader.js';

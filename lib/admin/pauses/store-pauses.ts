@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { parseDeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
-import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
+import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../../core/instances/pauses.js';
+import type { StanPause } from '../../core/instances/pauses.js';
 import { readChannel, readLast } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { BrokerConnection } from '../shared/session.js';

@@ -1,5 +1,6 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { assertKnownNames, isObject } from '../../core/options/rules.js';
+import { assertKnownNames } from '../../core/options/read-options.js';
+import { isObject } from '../../core/options/rules.js';
 import { handledSubjectProblem, subjectProblem } from '../../core/options/subscription.js';
 import type { PageQuery } from '../api/common.js';
 

@@ -1,8 +1,8 @@
-import { nsPerMs } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import type { StartAt } from '../../core/options/subscription.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { readEvents, ReadError } from '../../drivers/shared/read-events.js';
 import type { ReadTimeouts } from '../../drivers/shared/read-events.js';
-import type { StartAt } from '../../core/options/subscription.js';
 
 /** A message as it is stored in a channel. */
 export interface StoredMessage {

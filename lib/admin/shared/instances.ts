@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Driver } from '../../core/driver/driver.js';
-import { queryInstances } from '../../core/failing-events.js';
-import { discoverySubject, MemberDiscovery } from '../../core/group-members.js';
-import type { GroupHandlers } from '../../core/group-members.js';
+import { discoverySubject, MemberDiscovery } from '../../core/instances/group-members.js';
+import type { GroupHandlers } from '../../core/instances/group-members.js';
+import { queryInstances } from '../../core/instances/instance-query.js';
 import type { Session } from './session.js';
 
 export type InstanceReports = Awaited<ReturnType<typeof queryInstances>>;

@@ -1,6 +1,6 @@
-import type { SubscriptionFacts } from '../../core/channel-info.js';
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { getControlSubject } from '../../core/options/service.js';
+import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
 
 /** The start of the client ids that the commands and `StanAdmin` generate. */
 export const toolPrefix = 'nestjs-stan-';

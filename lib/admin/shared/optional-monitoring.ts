@@ -1,5 +1,5 @@
 import { parseMonitoringUrls } from '../../core/environment/environment.js';
-import { isHttpUrls } from '../../monitoring/monitoring-options.js';
+import { isHttpUrls } from '../../stan-monitoring/monitoring-options.js';
 
 /** JetStream works without a monitoring port, so an invalid NATS_MONITORING_URL is ignored there. */
 export function parseOptionalMonitoring(text: string | undefined): string[] | undefined {

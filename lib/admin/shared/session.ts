@@ -1,4 +1,3 @@
-import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { DuplicateClientIdError, StanClosedError } from '../../core/errors/connection.js';
@@ -7,11 +6,12 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import { resolvePublishOptions } from '../../core/options/resolve-server.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
+import type { ChannelInfo, ChannelSource } from '../../core/reports/channel-info.js';
 import { driverFor } from '../../drivers/choose-driver.js';
 import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
 import type { JetStreamDriver } from '../../drivers/jetstream/jetstream-driver.js';
-import { MonitoredChannels } from '../../monitoring/index.js';
-import type { StanMonitoring } from '../../monitoring/index.js';
+import { MonitoredChannels } from '../../stan-monitoring/index.js';
+import type { StanMonitoring } from '../../stan-monitoring/index.js';
 
 export interface BrokerConnection {
   readonly driver: Driver;

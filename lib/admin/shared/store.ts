@@ -1,7 +1,7 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import type { StoreAdmin } from '../../core/store-admin.js';
+import type { StoreAdmin } from '../../core/store/store-admin.js';
 import { Deadline } from './deadline.js';
 
 /** An event store whose calls have a time limit and fail with an `AdminError`. */

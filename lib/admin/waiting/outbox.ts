@@ -1,6 +1,6 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { isObject } from '../../core/options/rules.js';
-import type { OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
+import type { OutboxEntry, OutboxFilter } from '../../core/store/outbox-admin.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';

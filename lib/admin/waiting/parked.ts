@@ -1,5 +1,5 @@
 import { AdminError } from '../../core/errors/admin.js';
-import type { EntityName, ParkedEntity } from '../../core/store-admin.js';
+import type { EntityName, ParkedEntity } from '../../core/store/store-admin.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';

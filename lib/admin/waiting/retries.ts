@@ -1,8 +1,8 @@
-import { getServiceName } from '../../core/channel-info.js';
 import type { RetryRecord } from '../../core/driver/waiting-stream.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { plural } from '../../core/errors/describe.js';
 import { covers } from '../../core/options/subject-patterns.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/retries.js';
 import * as is from '../shared/arguments.js';

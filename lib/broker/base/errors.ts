@@ -1,7 +1,7 @@
 import { StanError } from '../../core/errors/base.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { InvalidOptionDetails } from '../../core/errors/options.js';
-import type { OptionLocation } from '../../core/options/rules.js';
+import type { OptionLocation } from '../../core/options/read-options.js';
 
 /**
  * A store found state that it cannot trust, or that a newer release wrote, and refuses to serve it.

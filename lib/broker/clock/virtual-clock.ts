@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { BrokerOptionError } from '../base/errors.js';
 import { attempt } from './clock.js';
 import type { Clock, ClockTimer, TimerPurpose } from './clock.js';

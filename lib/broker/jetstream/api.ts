@@ -1,5 +1,5 @@
 import { overlaps } from '../../core/options/subject-patterns.js';
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { BusMessage } from '../nats/bus.js';
 import type { Consumer } from './consumer.js';
 import type { ConsumerConfig } from './consumer-config.js';

@@ -1,5 +1,5 @@
 import { covers } from '../../core/options/subject-patterns.js';
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { isValidSubject } from '../nats/subject.js';
 import { invalidStream, RequestError, unsupported } from './request-error.js';
 import { isAssetName } from './stream-config.js';

@@ -1,5 +1,5 @@
 import { covers } from '../../core/options/subject-patterns.js';
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { parseGoDuration } from '../base/go-duration.js';
 import type { Clock } from '../clock/clock.js';
 import { checkConsumerUpdate, getFilters } from './consumer-config.js';

@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { HeaderBlock } from './headers.js';
 
 export interface StoredMessage {

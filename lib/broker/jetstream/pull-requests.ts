@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { statusBlock } from './headers.js';
 import type { HeaderBlock } from './headers.js';

@@ -1,5 +1,5 @@
 import { overlaps } from '../../core/options/subject-patterns.js';
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { isValidSubject } from '../nats/subject.js';
 import { invalidStream, RequestError, unsupported } from './request-error.js';
 import { SubjectTransform } from './subject-transform.js';

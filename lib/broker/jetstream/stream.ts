@@ -1,5 +1,5 @@
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { Clock, ClockTimer } from '../clock/clock.js';
 import { VirtualClock } from '../clock/virtual-clock.js';
 import { Consumer } from './consumer.js';

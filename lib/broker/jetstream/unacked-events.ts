@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { Clock } from '../clock/clock.js';
 import type { ConsumerConfig } from './consumer-config.js';
 import { DueTimer } from './due-timer.js';

@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { maxControlLineBytes } from '../nats/parser.js';
 import { QueryError, accountz, accstatz, connz } from './connz.js';
 import { htmlPage, jsonPage, uptime } from './view.js';

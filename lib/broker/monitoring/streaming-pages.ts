@@ -1,6 +1,6 @@
 import { readFileSync, readdirSync } from 'node:fs';
 
-import { nsPerMs } from '../../core/clock.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { ResolvedChannelLimits } from '../options/channel-limits.js';
 import type { Channel } from '../streaming/state/channel.js';
 import type { Client } from '../streaming/state/client.js';

@@ -1,4 +1,6 @@
-import { Expect, ExpectAtLeast, ExpectObject, Flag, getDefaults } from '../../core/options/rules.js';
+import { Flag } from '../../core/options/flags.js';
+import { getDefaults } from '../../core/options/read-options.js';
+import { Expect, ExpectAtLeast, ExpectObject } from '../../core/options/rules.js';
 
 /**
  * Limits of one channel. In the global limits 0 means unlimited. For a single channel, 0 or a missing value takes the

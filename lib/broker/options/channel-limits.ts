@@ -1,5 +1,6 @@
+import { readOptionGroup } from '../../core/options/read-options.js';
+import { getOptionNames } from '../../core/options/rules.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { getOptionNames, readOptionGroup } from '../../core/options/rules.js';
 import { BrokerOptionError, brokerOptionPath } from '../base/errors.js';
 import { BrokerLimits, ChannelLimits, brokerLimitsDefaults } from './broker-limits.js';
 

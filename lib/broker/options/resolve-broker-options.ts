@@ -3,8 +3,8 @@ import type { TlsOptions } from 'node:tls';
 
 import { errorText, ignoreRejection } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
-import { readOptionGroup, assertKnownNames } from '../../core/options/rules.js';
-import type { Resolved } from '../../core/options/rules.js';
+import { readOptionGroup, assertKnownNames } from '../../core/options/read-options.js';
+import type { Resolved } from '../../core/options/read-options.js';
 import { BrokerOptionError, BrokerStartError, brokerOptionPath } from '../base/errors.js';
 import { MemoryStore } from '../store/memory-store.js';
 import type { Store } from '../store/store.js';

@@ -1,6 +1,8 @@
 import type { TlsOptions } from 'node:tls';
 
-import { Expect, ExpectAtLeast, ExpectObject, isObject, Flag, getDefaults } from '../../core/options/rules.js';
+import { Flag } from '../../core/options/flags.js';
+import { getDefaults } from '../../core/options/read-options.js';
+import { Expect, ExpectAtLeast, ExpectObject, isObject } from '../../core/options/rules.js';
 import type { Store } from '../store/store.js';
 import type { BrokerLimits } from './broker-limits.js';
 

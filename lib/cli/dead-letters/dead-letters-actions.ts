@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DeadLetterActionRequest, DeadLetterActionResult, StanAdmin } from '../../admin/index.js';
 import { errorText } from '../../core/errors/describe.js';
-import { formatOutcome } from '../../core/format.js';
+import { formatOutcome } from '../../core/util/format.js';
 import { printWarnings, withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, interruptedBy, printLine, printMessage, toMessage, UsageError } from '../shared/cli-io.js';

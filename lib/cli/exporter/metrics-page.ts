@@ -1,6 +1,6 @@
-import type { ChannelInfo, SubscriptionFacts } from '../../core/channel-info.js';
-import { LostEvents } from '../../core/delivery/lost-events.js';
-import type { Serverz } from '../../monitoring/index.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { LostEvents } from '../../core/reports/lost-events.js';
+import type { Serverz } from '../../stan-monitoring/index.js';
 
 /**
  * Renders broker metrics in the Prometheus text format: those of `StanMetrics`, and the `nss_*` metrics of the official

@@ -1,12 +1,12 @@
 import { createServer } from 'node:http';
 import type { Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { errorText } from '../../core/errors/describe.js';
-import type { ChannelInfo, ChannelSource, LagOf } from '../../core/channel-info.js';
-import { findListedChannel, findSubscription } from '../../core/channel-info.js';
-import { StanError } from '../../core/errors/base.js';
-import { parseText } from '../../core/options/parse-settings.js';
 import { readChannels } from '../../admin/shared/session.js';
+import { StanError } from '../../core/errors/base.js';
+import { errorText } from '../../core/errors/describe.js';
+import { parseText } from '../../core/options/parse-settings.js';
+import type { ChannelInfo, ChannelSource, LagOf } from '../../core/reports/channel-info.js';
+import { findListedChannel, findSubscription } from '../../core/reports/channel-info.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';

@@ -1,22 +1,22 @@
-import { formatCount, formatNumber } from '../../core/format.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
 import { copyChannels } from '../../migrate/copy/copy-channels.js';
 import type { CopyOptions, CopyProgress } from '../../migrate/copy/copy-channels.js';
+import { readChannels } from '../../migrate/endpoints/channel-state.js';
+import { describeProblem, describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
+import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
+import { assertSameSource } from '../../migrate/endpoints/same-events.js';
+import { watchForbidden } from '../../migrate/preflight/forbidden-subjects.js';
 import { completeNewStreams, runPreflight, createPreflightError } from '../../migrate/preflight/preflight.js';
 import type { NewStreams } from '../../migrate/preflight/preflight.js';
-import { watchForbidden } from '../../migrate/preflight/forbidden-subjects.js';
-import { describeProblem, describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
-import { readChannels } from '../../migrate/endpoints/channel-state.js';
-import { assertSameSource } from '../../migrate/endpoints/same-events.js';
-import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
-import { Progress } from '../shared/progress.js';
 import { exitCodes } from '../shared/program.js';
-import type { NextSteps } from './next-steps.js';
-import { afterFinish } from './format.js';
+import { Progress } from '../shared/progress.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { createStopSignal, connectEndpoints } from './endpoint-flags.js';
+import { afterFinish } from './format.js';
+import type { NextSteps } from './next-steps.js';
 
 export interface CopyFlags extends EndpointFlags {
   readonly once?: boolean;

@@ -1,14 +1,14 @@
-import { formatCount } from '../../core/format.js';
+import { formatCount } from '../../core/util/format.js';
 import { finishMove } from '../../migrate/finish-move.js';
 import { openStreams } from '../../migrate/open-streams.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
-import type { NextSteps } from './next-steps.js';
-import { afterFinish } from './format.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
+import { afterFinish } from './format.js';
+import type { NextSteps } from './next-steps.js';
 
 export interface FinishFlags extends EndpointFlags {
   readonly leave?: readonly string[];

@@ -1,16 +1,16 @@
-import { formatBytes, formatNumber } from '../../core/format.js';
+import { formatBytes, formatNumber } from '../../core/util/format.js';
+import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import { eventsPerSecond, planMove } from '../../migrate/plan-move.js';
 import type { MovePlan } from '../../migrate/plan-move.js';
 import type { DurablePosition, Service } from '../../migrate/positions/service.js';
-import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
-import { suggestNextStep } from './suggest-next-step.js';
-import type { NextSteps } from './next-steps.js';
-import { closedChannelsNotice, listMembers, formatServiceName, getLocation } from './format.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
+import { closedChannelsNotice, listMembers, formatServiceName, getLocation } from './format.js';
+import type { NextSteps } from './next-steps.js';
+import { suggestNextStep } from './suggest-next-step.js';
 
 export interface PlanFlags extends EndpointFlags {
   readonly replicas?: number;

@@ -1,5 +1,5 @@
-import { formatCount, formatNumber } from '../../core/format.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
 import { openOwnChannels } from '../../migrate/open-own-channels.js';
 import { moveService, moveServiceBack } from '../../migrate/positions/move-service.js';
 import type { MovedPosition, MoveReport, ServiceSelection } from '../../migrate/positions/service.js';

@@ -1,26 +1,26 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { formatNumber } from '../../core/format.js';
+import { formatNumber } from '../../core/util/format.js';
 import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import { listServices } from '../../migrate/positions/list-services.js';
-import type { Service } from '../../migrate/positions/service.js';
+import { readAfterCatchUp, waitForCatchUp } from '../../migrate/endpoints/catch-up.js';
 import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import { readChannels } from '../../migrate/endpoints/channel-state.js';
-import { readAfterCatchUp, waitForCatchUp } from '../../migrate/endpoints/catch-up.js';
-import { noCopier } from '../../migrate/endpoints/lag-error.js';
 import type { ChannelProblem } from '../../migrate/endpoints/copier-problems.js';
 import { allChannels, describeProblem, requestProblems } from '../../migrate/endpoints/copier-problems.js';
-import { getEventMismatchWarnings } from '../../migrate/endpoints/same-events.js';
-import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
+import { noCopier } from '../../migrate/endpoints/lag-error.js';
+import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
+import { getEventMismatchWarnings } from '../../migrate/endpoints/same-events.js';
+import { listServices } from '../../migrate/positions/list-services.js';
+import type { Service } from '../../migrate/positions/service.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
-import { isCaughtUp, isOpen, isStuck, suggestNextStep } from './suggest-next-step.js';
-import type { NextSteps } from './next-steps.js';
-import { listMembers, formatServiceName, getLocation } from './format.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
+import { listMembers, formatServiceName, getLocation } from './format.js';
+import type { NextSteps } from './next-steps.js';
+import { isCaughtUp, isOpen, isStuck, suggestNextStep } from './suggest-next-step.js';
 
 export interface StatusFlags extends EndpointFlags {
   readonly wait?: boolean;

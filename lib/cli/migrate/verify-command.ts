@@ -1,4 +1,4 @@
-import { formatCount, formatNumber } from '../../core/format.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
 import { readChannels } from '../../migrate/endpoints/channel-state.js';
 import { verifyCopy } from '../../migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../migrate/verify-copy.js';
@@ -7,11 +7,11 @@ import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
-import { isMoveOver } from './suggest-next-step.js';
-import type { NextSteps } from './next-steps.js';
-import { formatServiceName } from './format.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
+import { formatServiceName } from './format.js';
+import type { NextSteps } from './next-steps.js';
+import { isMoveOver } from './suggest-next-step.js';
 
 export interface VerifyFlags extends EndpointFlags {
   readonly deep?: boolean;

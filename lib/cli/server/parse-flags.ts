@@ -1,10 +1,10 @@
 import { nearestName } from '../../core/errors/nearest-name.js';
 import { redactSecrets } from '../../core/errors/redact.js';
-import type { DeclaredFlag } from '../../core/options/rules.js';
+import type { DeclaredFlag } from '../../core/options/flags.js';
+import { UsageError } from '../shared/cli-io.js';
 import { applyFlag, foreignFlags, serverFlags, spell, valueName } from './server-flags.js';
 import { defaultSettings } from './server-settings.js';
 import type { ServerSettings } from './server-settings.js';
-import { UsageError } from '../shared/cli-io.js';
 
 const byName = new Map(serverFlags.flatMap((flag) => flag.names.map((name) => [name, flag] as const)));
 

@@ -2,16 +2,16 @@ import { finished } from 'node:stream/promises';
 
 import type { BrokerLogger, StanBrokerOptions, Store } from '../../broker/index.js';
 import { StanBroker } from '../../broker/stan-broker.js';
-import { InvalidOptionError } from '../../core/errors/options.js';
 import { StanError } from '../../core/errors/base.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
+import type { DeclaredFlag } from '../../core/options/flags.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage, processIo, readVersion, UsageError } from '../shared/cli-io.js';
 import { LogFile } from './log-file.js';
 import { parseFlags } from './parse-flags.js';
-import { banner, helpText } from './server-texts.js';
-import type { DeclaredFlag } from '../../core/options/rules.js';
 import { brokerFlags, limitFlags } from './server-settings.js';
 import type { ServerSettings } from './server-settings.js';
+import { banner, helpText } from './server-texts.js';
 
 const failed = 1;
 const usageError = 2;

@@ -1,10 +1,10 @@
-import type { DeclaredFlag, FlagKind } from '../../core/options/rules.js';
+import { redactSecrets } from '../../core/errors/redact.js';
+import type { DeclaredFlag, FlagKind } from '../../core/options/flags.js';
 import { parsePath, parseSecret, parseText } from '../../core/options/parse-settings.js';
+import { UsageError } from '../shared/cli-io.js';
 import { parseBoolean, parseCount, parseDuration, parseSize } from '../shared/go-values.js';
 import type { ServerSettings } from './server-settings.js';
 import { brokerFlags, commandFlags, limitFlags } from './server-settings.js';
-import { UsageError } from '../shared/cli-io.js';
-import { redactSecrets } from '../../core/errors/redact.js';
 
 /** Every flag, in the order of the help text. */
 export const serverFlags: readonly DeclaredFlag[] = [...brokerFlags, ...limitFlags, ...commandFlags];

@@ -1,7 +1,7 @@
-import { Flag, getFlags } from '../../core/options/rules.js';
-import type { DeclaredFlag } from '../../core/options/rules.js';
 import { BrokerLimits } from '../../broker/options/broker-limits.js';
 import { StanBrokerOptions } from '../../broker/options/stan-broker.options.js';
+import { Flag, getFlags } from '../../core/options/flags.js';
+import type { DeclaredFlag } from '../../core/options/flags.js';
 
 const storeTypes = ['MEMORY', 'FILE'] as const;
 

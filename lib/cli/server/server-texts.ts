@@ -1,5 +1,5 @@
-import { formatBytes, formatNumber } from '../../core/format.js';
 import type { StanBroker } from '../../broker/index.js';
+import { formatBytes, formatNumber } from '../../core/util/format.js';
 import { formatDuration } from '../shared/go-values.js';
 import { serverFlags, spell, valueName } from './server-flags.js';
 import type { ServerSettings } from './server-settings.js';

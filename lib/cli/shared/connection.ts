@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { Command, Option } from 'commander';
 import { describeLeftOut } from '../../admin/shared/failures.js';
-import { toolPrefix } from '../../admin/shared/internal-subscriptions.js';
 import { Instances } from '../../admin/shared/instances.js';
+import { toolPrefix } from '../../admin/shared/internal-subscriptions.js';
 import { Session } from '../../admin/shared/session.js';
 import type { BrokerConnection } from '../../admin/shared/session.js';
 import {
@@ -11,10 +11,7 @@ import {
   withJetStreamAccess,
 } from '../../core/environment/connection-variables.js';
 import type { JetStreamAccess } from '../../core/environment/connection-variables.js';
-import type { ChannelSource } from '../../core/channel-info.js';
-import { StanMonitoring } from '../../monitoring/index.js';
-import { isHttpUrls } from '../../monitoring/monitoring-options.js';
-import { formatShellOption } from '../../core/errors/shell-command.js';
+import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
 import {
   describeFileError,
   mayBeCredentials,
@@ -22,7 +19,7 @@ import {
   redactSecrets,
   redactServerUrl,
 } from '../../core/errors/redact.js';
-import { resolveConnectionOptions } from '../../core/options/resolve-server.js';
+import { formatShellOption } from '../../core/errors/shell-command.js';
 import { parseServerUrls, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
 import {
   parsePath,
@@ -32,10 +29,13 @@ import {
   parseList,
   splitBeforeSchemes,
 } from '../../core/options/parse-settings.js';
-import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
-import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
+import { resolveConnectionOptions } from '../../core/options/resolve-server.js';
+import type { ChannelSource } from '../../core/reports/channel-info.js';
 import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
+import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { jetstream } from '../../jetstream/jetstream.js';
+import { StanMonitoring } from '../../stan-monitoring/index.js';
+import { isHttpUrls } from '../../stan-monitoring/monitoring-options.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
 import { toMilliseconds } from './program.js';

@@ -1,10 +1,10 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Pool, PoolClient } from 'pg';
-import { isDoneWithin } from '../../core/clock.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { redactServerUrl } from '../../core/errors/redact.js';
-import type { StoreAdmin } from '../../core/store-admin.js';
+import type { StoreAdmin } from '../../core/store/store-admin.js';
+import { isDoneWithin } from '../../core/util/clock.js';
 import { fromMongo } from '../../stores/mongodb/adapters.js';
 import type { MongoClientLike } from '../../stores/mongodb/adapters.js';
 import type { MongoDatabase } from '../../stores/mongodb/driver.js';

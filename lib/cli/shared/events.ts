@@ -1,15 +1,15 @@
 import type { Command } from 'commander';
-import type { ChannelInfo, ChannelSource } from '../../core/channel-info.js';
+import type { StoredMessage } from '../../admin/shared/channel-reader.js';
+import { isTooDeepToPrint } from '../../admin/shared/exact-json.js';
+import { readPayload } from '../../admin/shared/payload.js';
+import { requireChannel } from '../../admin/shared/session.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
-import type { StoredMessage } from '../../admin/shared/channel-reader.js';
+import type { ChannelInfo, ChannelSource } from '../../core/reports/channel-info.js';
 import type { CliIo } from './cli-io.js';
-import { requireChannel } from '../../admin/shared/session.js';
 import type { ConnectionFlags } from './connection.js';
 import { addConnectionFlags, withChannels } from './connection.js';
-import { isTooDeepToPrint } from '../../admin/shared/exact-json.js';
-import { readPayload } from '../../admin/shared/payload.js';
 import { toHandledSubject } from './program.js';
 
 /** Adds the channel argument and the connection flags. */

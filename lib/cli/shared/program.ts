@@ -3,7 +3,7 @@ import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError, InvalidSubjectError } from '../../core/errors/options.js';
 import { printableLines } from '../../core/errors/printable.js';
 import { redactSecrets } from '../../core/errors/redact.js';
-import { maxTimerMs } from '../../core/options/rules.js';
+import { maxTimerMs } from '../../core/options/bounds.js';
 import { assertSubject, handledSubjectProblem } from '../../core/options/subscription.js';
 import type { CliIo } from './cli-io.js';
 import { isUserFacing, printMessage, toMessage, UsageError } from './cli-io.js';

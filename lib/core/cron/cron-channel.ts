@@ -1,7 +1,7 @@
-import type { Clock } from '../clock.js';
 import type { Driver } from '../driver/driver.js';
-import type { StanEventStore } from '../event-store.js';
-import { inTransaction } from '../inbox/gated-handler.js';
+import { inTransaction } from '../exactly-once/gated-handler.js';
+import type { StanEventStore } from '../store/event-store.js';
+import type { Clock } from '../util/clock.js';
 import { encodeCronEvent, parseCronEvent } from './cron-event.js';
 import type { EncodedCronEvent } from './cron-event.js';
 import type { CronSchedule } from './cron-schedule.js';

@@ -1,9 +1,9 @@
-import type { ClockTimer } from '../clock.js';
 import { errorText } from '../errors/describe.js';
-import type { CronInfo } from '../handler-timing.js';
-import { maxTimerMs } from '../options/rules.js';
-import { PeriodicTask } from '../periodic-task.js';
-import type { ProblemRegistry } from '../problems.js';
+import { maxTimerMs } from '../options/bounds.js';
+import type { CronInfo } from '../reports/handler-timing.js';
+import type { ProblemRegistry } from '../reports/problems.js';
+import type { ClockTimer } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 import { CronChannel, maxClockSkewMs } from './cron-channel.js';
 import type { CronChannelSetup } from './cron-channel.js';
 import type { StoredSchedules } from './stored-schedules.js';

@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto';
 
-import { isDoneWithin } from '../clock.js';
 import type { Driver } from '../driver/driver.js';
 import { errorText } from '../errors/describe.js';
 import { getSchedulesSubject } from '../options/service.js';
 import { subjectProblem } from '../options/subscription.js';
 import { encodeHeaders } from '../payload/headers.js';
-import { PeriodicTask } from '../periodic-task.js';
+import { isDoneWithin } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 import { publishAttempt } from './cron-channel.js';
 import type { CronChannelSetup } from './cron-channel.js';
 

@@ -1,9 +1,9 @@
-import { nsPerMs } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
 import { decodeJson } from '../payload/codec.js';
 import { decodeHeaders, encodeHeaders, isHeaderName } from '../payload/headers.js';
+import { nsPerMs } from '../util/clock.js';
 
 /**
  * A message on a dead-letter subject: a failed event with its original payload, as JSON.

@@ -1,7 +1,7 @@
-import { queueMicrotask } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
-import { isSharedGroup } from '../options/single-slot.js';
-import { PeriodicTask } from '../periodic-task.js';
+import { isSharedGroup } from '../options/shared-group.js';
+import { queueMicrotask } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable } from './event-table.js';

@@ -1,13 +1,13 @@
-import type { Clock } from '../clock.js';
-import type { DriverMessage } from '../driver/driver.js';
-import type { DeadLetterFailedError } from '../errors/delivery.js';
-import type { ResolvedSubscriptionOptions, UndecodablePolicy } from '../options/subscription.js';
 import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeadLetterRequests } from '../dead-letters/dead-letter-requests.js';
-import type { Run } from './run.js';
+import type { DriverMessage } from '../driver/driver.js';
+import type { DeadLetterFailedError } from '../errors/delivery.js';
+import type { Limit } from '../limits/limit.js';
+import type { ResolvedSubscriptionOptions, UndecodablePolicy } from '../options/subscription.js';
+import type { Clock } from '../util/clock.js';
 import type { FailureClassifier } from './classify-failure.js';
-import type { Limit } from './limit.js';
 import type { RetryRecords } from './retry-records.js';
+import type { Run } from './run.js';
 
 /**
  * What follows a failure: another run in this process (`retry`), another delivery by the server, the dead-letter

@@ -76,7 +76,7 @@ export class DeliveryPipeline {
     return this.scheduler.lanes?.laneCount() ?? 0;
   }
 
-  /** Whether failed events occupy at least this many slots of `maxInFlight`. */
+  /** Whether at least this many failed events count against `maxInFlight`. */
   hasFailedInFlight(count: number): boolean {
     return this.table.hasFailedInFlight(count);
   }

@@ -1,7 +1,7 @@
-import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
-import { IdleSignal } from '../synchronization.js';
-import { SequenceMap } from './settled-memory.js';
+import type { Clock } from '../util/clock.js';
+import { IdleSignal } from '../util/synchronization.js';
+import { SequenceMap } from './sequence-map.js';
 import type { Source } from './sources.js';
 import { TrackedEvent } from './tracked-event.js';
 import type { EventOwner, Failure } from './tracked-event.js';
@@ -97,13 +97,13 @@ export class EventTable {
     return [...this.unsettled].filter((event) => isFailed(event, nowMs));
   }
 
-  /** Whether at least `count` of those occupy a slot of `maxInFlight` each. */
+  /** Whether at least `count` of those count against `maxInFlight`. */
   hasFailedInFlight(count: number): boolean {
     if (this.unsettled.size < count) return false;
     const nowMs = this.clock.nowMs();
     let found = 0;
     for (const event of this.unsettled)
-      if (isFailed(event, nowMs) && event.failure.holdsSlot && (found += 1) >= count) return true;
+      if (isFailed(event, nowMs) && event.failure.holdsCredit && (found += 1) >= count) return true;
     return false;
   }
 

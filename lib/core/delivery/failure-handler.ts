@@ -1,21 +1,21 @@
-import { UndecodablePayloadError } from '../errors/delivery.js';
-import { InvalidPayloadError } from '../errors/publish.js';
 import { describeCauses } from '../errors/cause-chain.js';
+import { UndecodablePayloadError } from '../errors/delivery.js';
 import { describeError, isError } from '../errors/describe.js';
+import { InvalidPayloadError } from '../errors/publish.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
-import { shortenMessage } from '../format.js';
-import { isSharedGroup, isSingleSlotMember } from '../options/single-slot.js';
-import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
-import { getMessageAttributes } from './delivery-event.js';
-import type { Failure, TrackedEvent } from './tracked-event.js';
-import type { Run } from './run.js';
-import { FailurePolicy } from './failure-policy.js';
-import type { FailureDecision } from './failure-policy.js';
+import { isSharedGroup, isOneAtATimeMember } from '../options/shared-group.js';
+import { shortenMessage } from '../util/format.js';
 import { classifyFailure } from './classify-failure.js';
 import type { Thrown } from './classify-failure.js';
+import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
+import { getMessageAttributes } from './delivery-event.js';
+import { FailurePolicy } from './failure-policy.js';
+import type { FailureDecision } from './failure-policy.js';
 import { moveToDeadLetters } from './move-to-dead-letters.js';
 import { OutageDetector } from './outage-detector.js';
 import type { FailureTally } from './outage-detector.js';
+import type { Run } from './run.js';
+import type { Failure, TrackedEvent } from './tracked-event.js';
 
 /**
  * Acts on a failure: counts and reports it, then dead-letters the event, leaves it for redelivery or gives it up. Never
@@ -87,11 +87,11 @@ export class FailureHandler {
     });
     // An outage of the event store must not use up the deliveries of an event whose handler has not run.
     let isCounted = !isStoreUnavailable(error);
-    const canFreeSlot = message.freeSlot !== undefined && isSharedGroup(options) && options.maxInFlight > 1;
-    if (decision.action === 'retry' && kind === 'deferred' && canFreeSlot) {
+    const canReleaseCredit = message.releaseCredit !== undefined && isSharedGroup(options) && options.maxInFlight > 1;
+    if (decision.action === 'retry' && kind === 'deferred' && canReleaseCredit) {
       // A short delay is spent here, since the server would count a delivery for each. Only memory limits that.
       isCounted = failureContext.heldCount < options.maxInFlight * maxHeldWindows;
-      if (isCounted) message.freeSlot?.();
+      if (isCounted) message.releaseCredit?.();
       else decision = { action: 'leave', notBeforeMs: decision.afterMs };
     }
     isCounted &&= !isUncounted;
@@ -171,8 +171,8 @@ export class FailureHandler {
     const { options, clock } = this.setup;
     const nowMs = clock.nowMs();
     const deferMs = decision.action === 'leave' ? decision.notBeforeMs : undefined;
-    // If the server applies the delay, any redelivery is already due. But a nak frees the slot for the next event.
-    const isKeptHere = deferMs !== undefined && (isSingleSlotMember(options) || message.retryAfter?.(deferMs) !== true);
+    // If the server applies the delay, any redelivery is already due. But a nak releases credit for the next event.
+    const isKeptHere = deferMs !== undefined && (isOneAtATimeMember(options) || message.retryAfter?.(deferMs) !== true);
     // The failed events of one key must not fill the window while their ack wait runs.
     const isSentBack =
       options.perKey !== undefined &&
@@ -187,7 +187,7 @@ export class FailureHandler {
       deferMs,
       notBeforeMs: isKeptHere ? nowMs + deferMs : undefined,
       // Outside of a queue group, and with `singleActive`, the server's own limit counts deferred events too.
-      holdsSlot: (deferMs === undefined && !isSentBack) || isKeptHere || !isSharedGroup(options),
+      holdsCredit: (deferMs === undefined && !isSentBack) || isKeptHere || !isSharedGroup(options),
       givenUp: decision.action === 'giveUp' ? { error } : undefined,
       lastError: summarize(error),
       tally,

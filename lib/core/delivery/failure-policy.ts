@@ -1,9 +1,9 @@
 import { types } from 'node:util';
 
-import { backoffDelayMs } from '../backoff.js';
-import { isError, ignoreRejection } from '../errors/describe.js';
 import { NewerEventVersionError } from '../errors/delivery.js';
+import { isError, ignoreRejection } from '../errors/describe.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import { backoffDelayMs } from '../util/backoff.js';
 import { tryInspect, classifyFailure } from './classify-failure.js';
 import type { FailureClassifier, Thrown } from './classify-failure.js';
 

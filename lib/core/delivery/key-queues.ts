@@ -1,9 +1,9 @@
-import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
+import type { Limit, LimitUser } from '../limits/limit.js';
 import type { PerKeyOptions } from '../options/limits.js';
+import type { Clock } from '../util/clock.js';
 import { LaneReader } from './lane-reader.js';
 import type { ReadDelivery } from './lane-reader.js';
-import type { Limit, LimitUser } from './limit.js';
 import type { TrackedEvent } from './tracked-event.js';
 
 /**

@@ -1,10 +1,10 @@
-import { realTimeOf } from '../clock.js';
-import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
-import { describeValue, ignoreRejection, errorText } from '../errors/describe.js';
 import { UnusableKeyError } from '../errors/delivery.js';
+import { describeValue, ignoreRejection, errorText } from '../errors/describe.js';
 import { maxKeyLength } from '../options/exactly-once.js';
 import { DecodedEvent } from '../payload/codec.js';
+import { realTimeOf } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
 import type { TrackedEvent } from './tracked-event.js';
 
 /**

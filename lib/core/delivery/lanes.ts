@@ -1,4 +1,4 @@
-import { maxTimerMs } from '../options/rules.js';
+import { maxTimerMs } from '../options/bounds.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
 import { redeliveryTimeoutMs } from './tracked-event.js';

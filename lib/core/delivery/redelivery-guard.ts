@@ -1,8 +1,8 @@
-import type { Clock } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import type { ResolvedSubscriptionOptions, StartAt } from '../options/subscription.js';
+import type { Clock } from '../util/clock.js';
+import { HandledMemory } from './handled-memory.js';
 import { ResumePosition } from './resume-position.js';
-import { HandledMemory } from './settled-memory.js';
 
 /** Recognizes the messages that were handled here. The server sends one again if its ack was lost or late. */
 export class RedeliveryGuard {

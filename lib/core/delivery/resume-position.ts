@@ -1,6 +1,8 @@
 import type { StartAt } from '../options/subscription.js';
-import { HandledMemory, SequenceMap, SettledRanges } from './settled-memory.js';
-import type { KnownMessage } from './settled-memory.js';
+import { HandledMemory } from './handled-memory.js';
+import { SequenceMap } from './sequence-map.js';
+import { SettledRanges } from './settled-ranges.js';
+import type { KnownMessage } from './settled-ranges.js';
 
 /**
  * Where a subscription without a durable starts in its next session, so that nothing published in between is skipped.

@@ -1,7 +1,7 @@
-import type { Clock } from '../clock.js';
 import type { RetryRecord, WaitingStream } from '../driver/waiting-stream.js';
 import { errorText } from '../errors/describe.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import type { Clock } from '../util/clock.js';
 import type { TrackedEvent } from './tracked-event.js';
 
 /**

@@ -1,11 +1,11 @@
 import type { DriverMessage } from '../driver/driver.js';
-import { isUnfinished } from '../errors/delivery.js';
 import type { StanError } from '../errors/base.js';
-import { retainShape } from '../kept-shapes.js';
-import { TrackedEvent } from './tracked-event.js';
-import type { EventOwner } from './tracked-event.js';
+import { isUnfinished } from '../errors/delivery.js';
+import { retainShape } from '../util/kept-shapes.js';
 import { delivered } from './sources.js';
 import type { Source } from './sources.js';
+import { TrackedEvent } from './tracked-event.js';
+import type { EventOwner } from './tracked-event.js';
 
 /** One run of a handler. A context may outlive its run, as in the ack mode `'manual'`. */
 export class Run implements HandlerDelivery {

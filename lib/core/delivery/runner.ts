@@ -1,20 +1,20 @@
 import { AsyncResource } from 'node:async_hooks';
 
-import { realTimeOf } from '../clock.js';
 import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { UnfinishedHandlerError } from '../errors/delivery.js';
 import { ignoreRejection } from '../errors/describe.js';
 import { DecodedEvent } from '../payload/codec.js';
-import { stallLimitMs } from '../problems.js';
+import { stallLimitMs } from '../reports/problems.js';
+import { realTimeOf } from '../util/clock.js';
 import type { AckWaits } from './ack-waits.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
-import type { TrackedEvent } from './tracked-event.js';
 import type { FailureContext, FailureHandler } from './failure-handler.js';
 import { Run } from './run.js';
 import type { RunHost } from './run.js';
 import type { Scheduler } from './scheduler.js';
+import type { TrackedEvent } from './tracked-event.js';
 
 /** Runs the events that the scheduler starts: it decodes each, calls the handler, and settles the outcome. */
 export class Runner implements RunHost {

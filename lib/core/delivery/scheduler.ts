@@ -1,14 +1,14 @@
-import { setImmediate } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
-import { Fifo } from '../fifo.js';
-import { isSharedGroup } from '../options/single-slot.js';
-import { IdleSignal } from '../synchronization.js';
+import type { LimitUser } from '../limits/limit.js';
+import { isSharedGroup } from '../options/shared-group.js';
+import { setImmediate } from '../util/clock.js';
+import { Fifo } from '../util/fifo.js';
+import { IdleSignal } from '../util/synchronization.js';
 import type { AckWaits } from './ack-waits.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable } from './event-table.js';
 import { KeyQueues } from './key-queues.js';
 import { byTime, Lanes } from './lanes.js';
-import type { LimitUser } from './limit.js';
 import type { TrackedEvent } from './tracked-event.js';
 
 /**

@@ -1,16 +1,16 @@
-import { realTimeOf } from '../clock.js';
 import type { DriverMessage } from '../driver/driver.js';
 import { deadLetterCommand } from '../errors/shell-command.js';
-import type { FailingEvent } from '../failing-events.js';
-import { stalledForMs } from '../problems.js';
-import type { Stall } from '../problems.js';
+import type { FailingEvent } from '../instances/instance-query.js';
+import { stalledForMs } from '../reports/problems.js';
+import type { Stall } from '../reports/problems.js';
+import { realTimeOf } from '../util/clock.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable, FailedEvent } from './event-table.js';
-import { redeliveryTimeoutMs } from './tracked-event.js';
-import type { TrackedEvent } from './tracked-event.js';
 import type { Run } from './run.js';
 import type { Runner } from './runner.js';
 import type { Scheduler } from './scheduler.js';
+import { redeliveryTimeoutMs } from './tracked-event.js';
+import type { TrackedEvent } from './tracked-event.js';
 
 /**
  * Applies the definition of a stall (`stalledForMs()`) to one handler. A run waits for its handler to return, and the
@@ -126,7 +126,7 @@ export class StallDetector {
     const failing = open.filter(({ failure }) => failure.deferMs === undefined);
     const isFull = this.table.hasFailedInFlight(windowSize);
     // Deferred events wait on purpose, so they matter only if they keep new events out.
-    const oldest = failing[0] ?? (isFull ? open.find(({ failure }) => failure.holdsSlot) : undefined);
+    const oldest = failing[0] ?? (isFull ? open.find(({ failure }) => failure.holdsCredit) : undefined);
     if (oldest === undefined) return undefined;
 
     const sinceMs = Math.min(oldest.failure.sinceMs, this.failingPeriod?.sinceMs ?? Infinity);

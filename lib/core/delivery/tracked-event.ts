@@ -190,7 +190,7 @@ export class TrackedEvent implements PendingMessage {
     this.heldUntilMs = untilMs;
   }
 
-  /** @param isExpected - false if the failure takes no slot of `maxInFlight`, or is reported elsewhere */
+  /** @param isExpected - false if the failure does not count against `maxInFlight`, or is reported elsewhere */
   failed(failure: Failure, isExpected: boolean, nowMs: number): void {
     this.lastFailure = failure;
     this.returnedAtMs = undefined;
@@ -265,7 +265,7 @@ export interface Failure {
   /** The earliest time for the next run, unless the server keeps the delay. */
   readonly notBeforeMs: number | undefined;
   /** False if the server keeps its delay, and sends other events meanwhile. */
-  readonly holdsSlot: boolean;
+  readonly holdsCredit: boolean;
   /** Set if this process will not run it again, since it cannot succeed and there is no `deadLetter`. */
   readonly givenUp: { readonly error: unknown } | undefined;
   /** The start of the last error, for operators. */

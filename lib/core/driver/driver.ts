@@ -1,11 +1,11 @@
-import { queueMicrotask } from '../clock.js';
-import type { Clock } from '../clock.js';
 import type { StanError } from '../errors/base.js';
 import { driverFactoryKey } from '../options/connection.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../options/connection.js';
 import type { StartAt } from '../options/subscription.js';
-import type { EncodedData } from '../encoded-data.js';
-import type { ChannelSource } from '../channel-info.js';
+import type { ChannelSource } from '../reports/channel-info.js';
+import { queueMicrotask } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
+import type { EncodedData } from '../util/encoded-data.js';
 import type { CoreNats } from './core-nats.js';
 import type { WaitingStream } from './waiting-stream.js';
 
@@ -316,7 +316,7 @@ export interface DriverMessage {
   /** Restarts the ack wait without waiting for a reply, and returns whether that was sent. Omitted for STAN. */
   restartAckWait?(): boolean;
   /** Stops counting the unacked event towards `maxInFlight`. Omitted for STAN, where the server counts. */
-  freeSlot?(): void;
+  releaseCredit?(): void;
   /** Naks the event so that another member gets it at once. Present only with `singleActive`. */
   release?(): boolean;
   /**

@@ -1,8 +1,8 @@
-import { systemClock } from '../clock.js';
 import type { PublishReceipt } from '../options/publish.js';
+import type { PublishAbout } from '../options/server-and-client.js';
+import { systemClock } from '../util/clock.js';
 import { publishChannel } from './telemetry.js';
 import type { GuardedTelemetry } from './telemetry.js';
-import type { PublishAbout } from '../options/server-and-client.js';
 
 /** Reports publishes to the diagnostics channel, to the telemetry of the options and to listeners. */
 export class PublishObserver {

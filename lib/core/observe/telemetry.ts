@@ -4,7 +4,7 @@ import type { TracingChannel } from 'node:diagnostics_channel';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { DriverEvent } from '../driver/driver.js';
 import { ignoreRejection } from '../errors/describe.js';
-import type { CountingEvent } from '../inbox/gated-handler.js';
+import type { CountingEvent } from '../exactly-once/gated-handler.js';
 import type {
   HandleAbout,
   HandleOutcome,

@@ -1,6 +1,6 @@
 import { InvalidOptionError } from '../errors/options.js';
-import { optionName } from './rules.js';
-import type { OptionLocation } from './rules.js';
+import { optionName } from './read-options.js';
+import type { OptionLocation } from './read-options.js';
 import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from './subscription.js';
 
 /**

@@ -1,5 +1,6 @@
 import { InboxOptions } from './exactly-once.js';
-import { ExpectGroup, ExpectWholeNumber, getDefaults, readOptionGroup } from './rules.js';
+import { getDefaults, readOptionGroup } from './read-options.js';
+import { ExpectGroup, ExpectWholeNumber } from './rules.js';
 
 /**
  * Options of a `StanBatch`.

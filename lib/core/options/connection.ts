@@ -3,6 +3,9 @@ import { hostname } from 'node:os';
 
 import { InvalidOptionError } from '../errors/options.js';
 import { isKeyMaterial, redactServerUrl } from '../errors/redact.js';
+import { isSplitInCredentials, parseList } from './parse-settings.js';
+import { optionName } from './read-options.js';
+import type { OptionLocation, Resolved } from './read-options.js';
 import {
   Expect,
   ExpectDurationMs,
@@ -12,10 +15,7 @@ import {
   ExpectObject,
   ExpectWholeNumber,
   ExpectWholeSecondsMs,
-  optionName,
 } from './rules.js';
-import type { OptionLocation, Resolved } from './rules.js';
-import { isSplitInCredentials, parseList } from './parse-settings.js';
 import { subjectProblem } from './subscription.js';
 
 export const clusterIdExpected = 'the cluster id of the server (a legal subject)';

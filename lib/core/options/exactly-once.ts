@@ -1,5 +1,6 @@
-import { Expect, ExpectDurationMs, ExpectGiven, ExpectOneOf, maxInt64DurationMs } from './rules.js';
-import type { Resolved } from './rules.js';
+import { maxInt64DurationMs } from './bounds.js';
+import type { Resolved } from './read-options.js';
+import { Expect, ExpectDurationMs, ExpectGiven, ExpectOneOf } from './rules.js';
 
 /** @publicApi */
 export const versionModes = ['every', 'latest'] as const;

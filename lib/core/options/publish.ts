@@ -1,5 +1,5 @@
+import type { Resolved } from './read-options.js';
 import { ExpectDurationMs, ExpectWholeNumber } from './rules.js';
-import type { Resolved } from './rules.js';
 
 /**
  * Limits for the publishes of one client.

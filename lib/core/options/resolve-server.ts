@@ -18,18 +18,17 @@ import type {
 } from './connection.js';
 import { StanPublishOptions } from './publish.js';
 import type { ResolvedPublishOptions } from './publish.js';
-import { readSubscriptionOptions } from './resolve-subscription.js';
 import {
   getDefaults,
-  namesByPath,
   optionName,
   readKnownOptions,
   readOptionGroup,
   assertMaxDelay,
   assertKnownOptions,
-} from './rules.js';
-import type { OptionLocation } from './rules.js';
-import { getControlSubject } from './service.js';
+} from './read-options.js';
+import type { OptionLocation } from './read-options.js';
+import { readSubscriptionOptions } from './resolve-subscription.js';
+import { namesByPath } from './rules.js';
 import {
   OwnClientOptions,
   OwnServerOptions,
@@ -44,6 +43,7 @@ import type {
   StanClientOptions,
   StanServerOptions,
 } from './server-and-client.js';
+import { getControlSubject } from './service.js';
 import { StanSubscriptionOptions } from './subscription.js';
 
 /**

@@ -5,8 +5,9 @@ import type { ResolvedConnectionOptions } from './connection.js';
 import { InboxOptions, VersionOptions } from './exactly-once.js';
 import type { ResolvedVersionOptions } from './exactly-once.js';
 import { PerKeyOptions, RateLimitOptions } from './limits.js';
-import { getDefaults, optionName, readOptionGroup, assertMaxDelay } from './rules.js';
-import type { OptionLocation, ResolvedSwitches } from './rules.js';
+import { getDefaults, optionName, readOptionGroup, assertMaxDelay } from './read-options.js';
+import type { OptionLocation, ResolvedSwitches } from './read-options.js';
+import { covers } from './subject-patterns.js';
 import {
   DeadLetterOptions,
   RetryOptions,
@@ -17,7 +18,6 @@ import {
   isDurableQueueName,
 } from './subscription.js';
 import type { ResolvedRetryOptions, ResolvedSubscriptionOptions } from './subscription.js';
-import { covers } from './subject-patterns.js';
 
 /**
  * Merges a handler's options over the server's and the built-in defaults, validates the result, and returns a frozen

@@ -1,13 +1,13 @@
-import type { LagOf, SubscriptionLag } from '../channel-info.js';
-import type { StanEventStore } from '../event-store.js';
+import type { LagOf, SubscriptionLag } from '../reports/channel-info.js';
+import type { StanEventStore } from '../store/event-store.js';
 import { StanConnectionOptions } from './connection.js';
 import type { ResolvedConnectionOptions } from './connection.js';
 import { isScheduleOverrides } from './cron.js';
 import type { ScheduleOverrides, StanScheduleOverride } from './cron.js';
-import { isServiceName, serviceNameExpected } from './service.js';
 import { StanPublishOptions } from './publish.js';
 import type { PublishReceipt, ResolvedPublishOptions, StanPublishContract } from './publish.js';
 import { Expect, ExpectDurationMs, ExpectGroup, isObject } from './rules.js';
+import { isServiceName, serviceNameExpected } from './service.js';
 import { StanSubscriptionOptions, legalSubjectExpected, subjectProblem } from './subscription.js';
 
 /**

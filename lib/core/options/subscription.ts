@@ -1,9 +1,11 @@
 import { describeValue } from '../errors/describe.js';
 import { InvalidSubjectError } from '../errors/options.js';
+import { maxInt64DurationMs, maxInt32, maxSubjectBytes } from './bounds.js';
 import { InboxOptions, VersionOptions } from './exactly-once.js';
 import type { ResolvedVersionOptions } from './exactly-once.js';
 import { PerKeyOptions } from './limits.js';
 import type { RateLimitOptions } from './limits.js';
+import type { Resolved, ResolvedSwitches } from './read-options.js';
 import {
   Expect,
   ExpectDurationMs,
@@ -14,11 +16,7 @@ import {
   ExpectWholeNumber,
   ExpectWholeSecondsMs,
   isObject,
-  maxInt64DurationMs,
-  maxInt32,
-  maxSubjectBytes,
 } from './rules.js';
-import type { Resolved, ResolvedSwitches } from './rules.js';
 import { isPattern, jetStreamChoice, wildcardProblem } from './subject-patterns.js';
 
 export const legalSubjectExpected = 'a legal subject, such as "orders:dead"';

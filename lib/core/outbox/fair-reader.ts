@@ -1,7 +1,7 @@
-import type { Clock } from '../clock.js';
-import type { OutboxQuery, StoredOutboxEvent } from '../outbox-store.js';
-import { windowSize } from './key-queues.js';
-import type { RoundPlan } from './key-queues.js';
+import type { OutboxQuery, StoredOutboxEvent } from '../store/outbox-store.js';
+import type { Clock } from '../util/clock.js';
+import { windowSize } from './relay-window.js';
+import type { RoundPlan } from './relay-window.js';
 
 /** A look-ahead scans the rows that it skips, so the next one waits this many times as long as it took. */
 const restFactor = 4;

@@ -1,9 +1,9 @@
-import { systemClock } from '../clock.js';
-import type { Clock } from '../clock.js';
 import { errorText, plural } from '../errors/describe.js';
-import type { OutboxStats } from '../outbox-store.js';
-import { PeriodicTask } from '../periodic-task.js';
-import { ProblemRegistry } from '../problems.js';
+import { ProblemRegistry } from '../reports/problems.js';
+import type { OutboxStats } from '../store/outbox-store.js';
+import { systemClock } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 
 const intervalMs = 5_000;
 

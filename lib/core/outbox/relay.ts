@@ -1,16 +1,16 @@
 import { randomUUID } from 'node:crypto';
 
-import { Backoff } from '../backoff.js';
-import { afterAtMost, isDoneWithin, systemClock } from '../clock.js';
-import type { Clock } from '../clock.js';
 import type { StanStatus } from '../driver/driver.js';
 import { errorText } from '../errors/describe.js';
-import type { OutboxRound, OutboxState, OutboxStore, StoredOutboxEvent } from '../outbox-store.js';
-import { withStoreTimeout } from '../store-timeout.js';
-import type { StoreTimeout } from '../store-timeout.js';
+import type { OutboxRound, OutboxState, OutboxStore, StoredOutboxEvent } from '../store/outbox-store.js';
+import { withStoreTimeout } from '../store/store-timeout.js';
+import type { StoreTimeout } from '../store/store-timeout.js';
+import { Backoff } from '../util/backoff.js';
+import { afterAtMost, isDoneWithin, systemClock } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
 import { FairReader } from './fair-reader.js';
-import { KeyQueues, retryMs, windowSize } from './key-queues.js';
-import type { RoundPlan } from './key-queues.js';
+import { RelayWindow, retryMs, windowSize } from './relay-window.js';
+import type { RoundPlan } from './relay-window.js';
 
 const leaseMs = 3_000;
 /** The lease is renewed when less than this is left. */
@@ -44,7 +44,7 @@ export class OutboxRelay {
   /** Why the last round failed, if it did. */
   failure: string | undefined;
   private readonly owner = randomUUID();
-  private readonly queues: KeyQueues;
+  private readonly queues: RelayWindow;
   private readonly reader: FairReader;
   /** Transactions of this process that have added events and may still be open, with the time of their last `add()`. */
   private readonly transactions = new Map<unknown, number>();
@@ -80,7 +80,7 @@ export class OutboxRelay {
       requestRound: () => this.wake(),
       onManyAcks: () => this.endRest(),
     };
-    this.queues = new KeyQueues(host, clock, setup.maxBytes);
+    this.queues = new RelayWindow(host, clock, setup.maxBytes);
     this.reader = new FairReader(clock, setup.maxBytes);
   }
 

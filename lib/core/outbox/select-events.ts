@@ -1,4 +1,4 @@
-import type { OutboxQuery } from '../outbox-store.js';
+import type { OutboxQuery } from '../store/outbox-store.js';
 
 /**
  * Applies the rules of `OutboxRound.read()` for a store that cannot express them in a query.

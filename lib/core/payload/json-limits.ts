@@ -2,7 +2,7 @@ import { types } from 'node:util';
 
 import { ignoreRejection } from '../errors/describe.js';
 import { SerializationFailedError } from '../errors/publish.js';
-import type { EncodedData } from '../encoded-data.js';
+import type { EncodedData } from '../util/encoded-data.js';
 
 const lossesByPayload = new WeakMap<Uint8Array, readonly Loss[]>();
 /** Saves the lookup per event in a process without losses. */

@@ -1,5 +1,5 @@
-import { setImmediate } from '../clock.js';
 import { ignoreRejection } from '../errors/describe.js';
+import { setImmediate } from '../util/clock.js';
 
 /**
  * Settles a handler's validations in the order in which they began. Even without I/O their duration varies: an event that is

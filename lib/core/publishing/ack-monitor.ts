@@ -1,5 +1,5 @@
-import type { Clock } from '../clock.js';
-import { PeriodicTask } from '../periodic-task.js';
+import type { Clock } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 import type { PublishEntry, PublishQueue } from './publish-queue.js';
 
 /** Silence is measured in ticks of a timer, so that publishes and acks need not read the clock. */

@@ -1,10 +1,10 @@
-import { queueMicrotask } from '../clock.js';
-import type { Clock } from '../clock.js';
 import type { Driver, PublishAttemptDone, PublishAttemptError } from '../driver/driver.js';
-import { PublishRefusedError } from '../errors/publish.js';
-import { StanClosedError } from '../errors/connection.js';
 import type { StanError } from '../errors/base.js';
+import { StanClosedError } from '../errors/connection.js';
+import { PublishRefusedError } from '../errors/publish.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
+import { queueMicrotask } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
 import { AckMonitor } from './ack-monitor.js';
 import { toScheduleKey } from './cancel-order.js';
 import { closedError, PublishDeadlines, PublishQueue, timedOut, tooLarge } from './publish-queue.js';

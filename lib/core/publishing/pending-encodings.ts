@@ -1,6 +1,6 @@
-import type { Clock } from '../clock.js';
-import type { EncodedData } from '../encoded-data.js';
-import { IdleSignal } from '../synchronization.js';
+import type { Clock } from '../util/clock.js';
+import type { EncodedData } from '../util/encoded-data.js';
+import { IdleSignal } from '../util/synchronization.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 
 /**

@@ -1,13 +1,13 @@
-import { queueMicrotask, systemClock } from '../clock.js';
-import type { Clock } from '../clock.js';
 import type { DriverEvent, PublishSchedule } from '../driver/driver.js';
+import type { StanError } from '../errors/base.js';
 import { InvalidSubjectError } from '../errors/options.js';
 import { PublishBufferFullError } from '../errors/publish.js';
-import type { StanError } from '../errors/base.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { subjectProblem } from '../options/subscription.js';
-import type { EncodedData } from '../encoded-data.js';
-import { IdleSignal } from '../synchronization.js';
+import { queueMicrotask, systemClock } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
+import type { EncodedData } from '../util/encoded-data.js';
+import { IdleSignal } from '../util/synchronization.js';
 import { OrderedPublishes } from './ordered-publishes.js';
 import type { OrderedPublishesHost, PublishDriver } from './ordered-publishes.js';
 import { PublishEntry, closedError, notConnected, tooLarge } from './publish-queue.js';

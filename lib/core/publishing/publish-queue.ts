@@ -1,10 +1,10 @@
-import type { Clock, ClockTimer } from '../clock.js';
 import type { PublishSchedule } from '../driver/driver.js';
+import type { StanError } from '../errors/base.js';
 import { NotConnectedError, StanClosedError } from '../errors/connection.js';
 import { PayloadTooLargeError, PublishTimeoutError } from '../errors/publish.js';
-import type { StanError } from '../errors/base.js';
 import type { PublishReceipt } from '../options/publish.js';
-import type { EncodedData } from '../encoded-data.js';
+import type { Clock, ClockTimer } from '../util/clock.js';
+import type { EncodedData } from '../util/encoded-data.js';
 
 /**
  * Pending publishes in the order of acceptance: first those that were sent, then those that wait to be sent for the

@@ -2,7 +2,7 @@ import { isDate } from 'node:util/types';
 
 import type { PublishSchedule } from '../driver/driver.js';
 import { InvalidOptionError } from '../errors/options.js';
-import { maxInt64DurationMs } from '../options/rules.js';
+import { maxInt64DurationMs } from '../options/bounds.js';
 import { jetStreamChoice } from '../options/subject-patterns.js';
 import { assertSubject } from '../options/subscription.js';
 import type { StanEmitOptions } from '../payload/headers.js';

@@ -1,25 +1,25 @@
 import { randomUUID } from 'node:crypto';
 
-import { queueMicrotask, systemClock } from '../clock.js';
 import type { PublishSchedule } from '../driver/driver.js';
-import type { EncodedData } from '../encoded-data.js';
+import { StanClosedError } from '../errors/connection.js';
 import { describeError, describeValue, isError } from '../errors/describe.js';
 import { PublishBufferFullError, PublishTimeoutError } from '../errors/publish.js';
-import { StanClosedError } from '../errors/connection.js';
+import type { PublishReceipt } from '../options/publish.js';
 import type { PublishAbout, ResolvedClientOptions } from '../options/server-and-client.js';
-import { assertEmittable, emptiedIn } from '../payload/json-limits.js';
 import { assertSubject } from '../options/subscription.js';
-import { dueTimeField, encodeHeaders, encodeWithAdded, headersPrefix } from '../payload/headers.js';
-import type { StanEmitOptions } from '../payload/headers.js';
 import { isPromise } from '../payload/codec.js';
 import type { Encoder } from '../payload/codec.js';
-import type { PublishReceipt } from '../options/publish.js';
+import { dueTimeField, encodeHeaders, encodeWithAdded, headersPrefix } from '../payload/headers.js';
+import type { StanEmitOptions } from '../payload/headers.js';
+import { assertEmittable, emptiedIn } from '../payload/json-limits.js';
+import { queueMicrotask, systemClock } from '../util/clock.js';
+import type { EncodedData } from '../util/encoded-data.js';
 import { CancelOrder } from './cancel-order.js';
 import { isStanRecord, toGivenEvent, toOutgoingHeaders } from './outgoing-event.js';
 import { PendingEncodings } from './pending-encodings.js';
-import { parseOutboxTiming, parseTiming } from './publish-timing.js';
 import { publishOverheadBytes } from './publish-ledger.js';
 import type { PublishLedger } from './publish-ledger.js';
+import { parseOutboxTiming, parseTiming } from './publish-timing.js';
 import { createUnknownOptionCheck } from './unknown-emit-options.js';
 import type { EmitOptionsCheck } from './unknown-emit-options.js';
 

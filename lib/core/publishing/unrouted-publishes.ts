@@ -1,6 +1,6 @@
-import type { ClockTimer } from '../clock.js';
 import type { StreamRouter } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
+import type { ClockTimer } from '../util/clock.js';
 import type { OrderedPublishesHost } from './ordered-publishes.js';
 import { PublishDeadlines, PublishQueue, timedOut } from './publish-queue.js';
 import type { PublishEntry } from './publish-queue.js';

@@ -1,7 +1,7 @@
 import type { DeadLetterCause } from '../../admin/api/dead-letters.js';
-import { shortenMessage } from '../../core/format.js';
+import { shortenMessage } from '../../core/util/format.js';
 
-export { formatBytes, formatCount, formatNumber, formatOutcome } from '../../core/format.js';
+export { formatBytes, formatCount, formatNumber, formatOutcome } from '../../core/util/format.js';
 
 export const formatList = (items: readonly string[]): string => new Intl.ListFormat('en-GB').format(items);
 

@@ -2,7 +2,7 @@ import pLimit from 'p-limit';
 import { StanAdmin } from '../../admin/index.js';
 import type { Overview, StanAdminOptions } from '../../admin/index.js';
 import { Redactor } from '../../admin/shared/redactor.js';
-import { isDoneWithin, systemClock } from '../../core/clock.js';
+import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import type { ActionResponse, DashboardInfo } from './api-types.js';
 import { HttpError } from './http-error.js';
 import { invalidParameter, readParameters } from './parameters.js';

@@ -1,6 +1,6 @@
 import { describeValue } from '../../core/errors/describe.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
-import { maxSubjectBytes } from '../../core/options/rules.js';
+import { maxSubjectBytes } from '../../core/options/bounds.js';
 import { handledSubjectProblem } from '../../core/options/subscription.js';
 import { HttpError } from './http-error.js';
 

@@ -1,7 +1,7 @@
-import { nsPerMs } from '../../core/clock.js';
 import type { ChannelPurpose } from '../../core/driver/driver.js';
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
 import { createStreamConfig, findDeclared, purposeKey, smallStreamKey } from './stream-config.js';

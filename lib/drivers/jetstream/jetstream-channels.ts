@@ -1,12 +1,12 @@
-import { nsPerMs } from '../../core/clock.js';
-import { errorText } from '../../core/errors/describe.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/channel-info.js';
-import { getServiceName } from '../../core/channel-info.js';
-import { StanError } from '../../core/errors/base.js';
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
-import { inParallel } from '../../core/in-parallel.js';
+import { StanError } from '../../core/errors/base.js';
+import { errorText } from '../../core/errors/describe.js';
 import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import { nsPerMs } from '../../core/util/clock.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import { isGapFromTtl } from './delayed/expired-events.js';
 import { isScheduleStream } from './delayed/schedule.js';
 import {

@@ -1,6 +1,5 @@
 import { randomUUID } from 'node:crypto';
 
-import { isDoneWithin, nsPerMs, queueMicrotask } from '../../core/clock.js';
 import type {
   BrokerDescription,
   BrokerNames,
@@ -18,7 +17,6 @@ import type {
   SubscriptionIdentity,
 } from '../../core/driver/driver.js';
 import type { WaitingStream } from '../../core/driver/waiting-stream.js';
-import { errorText } from '../../core/errors/describe.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
   CloseTimeoutError,
@@ -27,40 +25,42 @@ import {
   StanClosedError,
   SubscribeFailedError,
 } from '../../core/errors/connection.js';
+import { errorText } from '../../core/errors/describe.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { CancelFailedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import type { EncodedData } from '../../core/encoded-data.js';
+import { isDoneWithin, nsPerMs, queueMicrotask } from '../../core/util/clock.js';
+import type { EncodedData } from '../../core/util/encoded-data.js';
 import { CoreClient } from '../shared/core-client.js';
 import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { DriverDependencies } from '../shared/reconnector.js';
-import { toHeaderText } from './nats-headers.js';
-import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
-import { findDurableProblem } from './reading/durable-problem.js';
-import { GroupPresence } from './reading/group-presence.js';
-import { JetStreamApi, JetStreamApiError, parseJsonObject, unlessMissing } from './jetstream-api.js';
-import { JetStreamChannels } from './jetstream-channels.js';
-import { createJetStreamCore } from './jetstream-core.js';
 import {
   closeConnection,
   getInboxPrefix,
   openConnection,
   toSubscribeError,
 } from './connection/jetstream-connection.js';
-import { DelayedEvents } from './delayed/delayed-events.js';
-import type { ResolvedJetStreamOptions } from './jetstream-options.js';
-import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
-import { SubjectMappings } from './publishing/subject-mappings.js';
-import { JetStreamStreams } from './jetstream-streams.js';
-import { JetStreamWaitingStream } from './jetstream-waiting-stream.js';
-import { JetStreamSubscription } from './reading/jetstream-subscription.js';
-import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
-import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
-import { StreamIndex } from './reading/stream-index.js';
 import { JetStreamWire } from './connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage, NatsSubscription, VendorConnect } from './connection/vendor-internals.js';
 import { getProtocol } from './connection/vendor-internals.js';
+import { DelayedEvents } from './delayed/delayed-events.js';
+import { JetStreamApi, JetStreamApiError, parseJsonObject, unlessMissing } from './jetstream-api.js';
+import { JetStreamChannels } from './jetstream-channels.js';
+import { createJetStreamCore } from './jetstream-core.js';
+import type { ResolvedJetStreamOptions } from './jetstream-options.js';
+import { JetStreamStreams } from './jetstream-streams.js';
+import { JetStreamWaitingStream } from './jetstream-waiting-stream.js';
+import { toHeaderText } from './nats-headers.js';
+import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
+import { SubjectMappings } from './publishing/subject-mappings.js';
+import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
+import { findDurableProblem } from './reading/durable-problem.js';
+import { GroupPresence } from './reading/group-presence.js';
+import { JetStreamSubscription } from './reading/jetstream-subscription.js';
+import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
+import { StreamIndex } from './reading/stream-index.js';
+import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
 
 export const jetStreamBroker: BrokerNames = {
   broker: 'JetStream',

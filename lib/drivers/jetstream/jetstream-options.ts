@@ -1,11 +1,6 @@
+import { maxInt64DurationMs } from '../../core/options/bounds.js';
+import { Expect, ExpectDurationMs, ExpectObject, ExpectWholeNumber } from '../../core/options/rules.js';
 import { handledSubjectProblem } from '../../core/options/subscription.js';
-import {
-  Expect,
-  ExpectDurationMs,
-  ExpectObject,
-  ExpectWholeNumber,
-  maxInt64DurationMs,
-} from '../../core/options/rules.js';
 
 /** The server's own default. */
 export const defaultDuplicateWindowMs = 120_000;

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 
-import { nsPerMs } from '../../core/clock.js';
 import type { RetryRecord, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
 import { getWaitingSubject } from '../../core/options/service.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { rawHeaders } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
 import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './jetstream-api.js';

@@ -1,5 +1,5 @@
-import { nsPerMs } from '../../core/clock.js';
 import type { ChannelPurpose } from '../../core/driver/driver.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { holds } from './jetstream-api.js';
 import type { StreamConfig } from './jetstream-api.js';
 import { defaultDuplicateWindowMs } from './jetstream-options.js';

@@ -1,7 +1,7 @@
-import { isDoneWithin, realTimeOf } from '../../core/clock.js';
-import type { ClockTimer } from '../../core/clock.js';
 import type { CoreMessage, CoreNats, HeaderList } from '../../core/driver/core-nats.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
+import { isDoneWithin, realTimeOf } from '../../core/util/clock.js';
+import type { ClockTimer } from '../../core/util/clock.js';
 import type { Reconnector } from './reconnector.js';
 
 /** The part of `Driver.core` that both drivers share: it keeps subscriptions alive, and drains them. */

@@ -6,7 +6,7 @@ const firstCapacity = 16;
  * an old table keeps the later ones alive until the next full collection.
  */
 export class OpenAttempts<Value> {
-  private slots: (Value | undefined)[] = new Array<undefined>(firstCapacity).fill(undefined);
+  private ring: (Value | undefined)[] = new Array<undefined>(firstCapacity).fill(undefined);
   /** Attempts older than the ring, oldest first. */
   private readonly late = new Map<number, Value>();
   /** The lowest number in the ring. */
@@ -17,8 +17,8 @@ export class OpenAttempts<Value> {
   /** Adds an attempt and returns its number; the first one is 1. */
   add(value: Value): number {
     this.last += 1;
-    if (this.last - this.first >= this.slots.length) this.makeRoom();
-    this.slots[this.last & (this.slots.length - 1)] = value;
+    if (this.last - this.first >= this.ring.length) this.makeRoom();
+    this.ring[this.last & (this.ring.length - 1)] = value;
     this.count += 1;
     return this.last;
   }
@@ -27,10 +27,10 @@ export class OpenAttempts<Value> {
   take(number: number): Value | undefined {
     if (number < this.first) return this.takeLate(number);
     if (number > this.last) return undefined;
-    const index = number & (this.slots.length - 1);
-    const value = this.slots[index];
+    const index = number & (this.ring.length - 1);
+    const value = this.ring[index];
     if (value === undefined) return undefined;
-    this.slots[index] = undefined;
+    this.ring[index] = undefined;
     this.count -= 1;
     return value;
   }
@@ -38,14 +38,14 @@ export class OpenAttempts<Value> {
   /** Returns an attempt; `undefined` if it is not open. */
   at(number: number): Value | undefined {
     if (number < this.first) return this.late.get(number);
-    return number > this.last ? undefined : this.slots[number & (this.slots.length - 1)];
+    return number > this.last ? undefined : this.ring[number & (this.ring.length - 1)];
   }
 
   /** The numbers of all open attempts, in order. */
   numbers(): number[] {
     const numbers = [...this.late.keys()];
     for (let number = this.first; number <= this.last; number += 1) {
-      if (this.slots[number & (this.slots.length - 1)] !== undefined) numbers.push(number);
+      if (this.ring[number & (this.ring.length - 1)] !== undefined) numbers.push(number);
     }
     return numbers;
   }
@@ -57,28 +57,28 @@ export class OpenAttempts<Value> {
   }
 
   private makeRoom(): void {
-    if (this.count > this.slots.length / 2) this.grow();
+    if (this.count > this.ring.length / 2) this.grow();
     else this.moveOlderHalf();
   }
 
   private grow(): void {
-    const { slots } = this;
-    const grown = new Array<Value | undefined>(slots.length * 2).fill(undefined);
+    const { ring } = this;
+    const grown = new Array<Value | undefined>(ring.length * 2).fill(undefined);
     for (let number = this.first; number < this.last; number += 1)
-      grown[number & (grown.length - 1)] = slots[number & (slots.length - 1)];
-    this.slots = grown;
+      grown[number & (grown.length - 1)] = ring[number & (ring.length - 1)];
+    this.ring = grown;
   }
 
   /** Moves the open attempts of the older half to the map. */
   private moveOlderHalf(): void {
-    const { slots } = this;
-    const until = this.first + slots.length / 2;
+    const { ring } = this;
+    const until = this.first + ring.length / 2;
     for (let number = this.first; number < until; number += 1) {
-      const index = number & (slots.length - 1);
-      const value = slots[index];
+      const index = number & (ring.length - 1);
+      const value = ring[index];
       if (value === undefined) continue;
       this.late.set(number, value);
-      slots[index] = undefined;
+      ring[index] = undefined;
       this.count -= 1;
     }
     this.first = until;

@@ -1,5 +1,5 @@
-import { queueMicrotask, systemClock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { queueMicrotask, systemClock } from '../../core/util/clock.js';
 
 /** How long to wait for events while reading a channel, in milliseconds. */
 export interface ReadTimeouts {

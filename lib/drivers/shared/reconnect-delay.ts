@@ -1,5 +1,5 @@
-import type { Clock } from '../../core/clock.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
+import type { Clock } from '../../core/util/clock.js';
 
 /** After an outage of one minute, the client reconnects within seven to nine seconds of the server's return. */
 const shareOfOutage = 1 / 8;

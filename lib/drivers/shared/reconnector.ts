@@ -1,16 +1,16 @@
 import { setMaxListeners } from 'node:events';
 
-import { pauseFor, systemClock } from '../../core/clock.js';
-import type { Clock } from '../../core/clock.js';
-import { Backoff } from '../../core/backoff.js';
 import type { DriverEvent, DriverEventListener, StanStatus } from '../../core/driver/driver.js';
 import { DriverEvents } from '../../core/driver/driver.js';
+import type { StanError } from '../../core/errors/base.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import { StanClosedError } from '../../core/errors/connection.js';
-import type { StanError } from '../../core/errors/base.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
-import { ProblemRegistry } from '../../core/problems.js';
-import { IdleSignal } from '../../core/synchronization.js';
+import { ProblemRegistry } from '../../core/reports/problems.js';
+import { Backoff } from '../../core/util/backoff.js';
+import { pauseFor, systemClock } from '../../core/util/clock.js';
+import type { Clock } from '../../core/util/clock.js';
+import { IdleSignal } from '../../core/util/synchronization.js';
 
 export interface ReconnectorHost {
   /** Whether requests can be sent now. */

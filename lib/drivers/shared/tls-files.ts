@@ -1,9 +1,9 @@
 import { readFileSync, statSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 
-import { queueMicrotask } from '../../core/clock.js';
 import { ConnectFailedError } from '../../core/errors/connection.js';
 import { describeFileError, redactPath } from '../../core/errors/redact.js';
+import { queueMicrotask } from '../../core/util/clock.js';
 
 const parts = ['ca', 'cert', 'key'] as const;
 

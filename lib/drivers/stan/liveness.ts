@@ -1,8 +1,8 @@
-import { systemClock } from '../../core/clock.js';
-import type { Clock } from '../../core/clock.js';
 import { SessionLostError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import { PeriodicTask } from '../../core/periodic-task.js';
+import { systemClock } from '../../core/util/clock.js';
+import type { Clock } from '../../core/util/clock.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
 import type { NatsConnection } from './vendor-internals.js';
 
 export interface TransportMonitorListener {

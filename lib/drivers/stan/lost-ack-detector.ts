@@ -1,4 +1,4 @@
-import type { Clock } from '../../core/clock.js';
+import type { Clock } from '../../core/util/clock.js';
 
 /** Fewer can be caused by leader elections, which lose the acks of their last second [STAN-FO-4]. */
 const maxLostAcks = 3;

@@ -1,4 +1,4 @@
-import { setImmediate } from '../../core/clock.js';
+import { setImmediate } from '../../core/util/clock.js';
 import { findIncompatibility } from './vendor-internals.js';
 import type { NatsConnection } from './vendor-internals.js';
 

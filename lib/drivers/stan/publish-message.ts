@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 
-import { writeData } from '../../core/encoded-data.js';
-import type { EncodedData } from '../../core/encoded-data.js';
+import { writeData } from '../../core/util/encoded-data.js';
+import type { EncodedData } from '../../core/util/encoded-data.js';
 import { varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
 

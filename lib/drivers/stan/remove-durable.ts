@@ -1,7 +1,7 @@
 import type { Stan } from 'node-nats-streaming';
 
 import { SubscribeFailedError } from '../../core/errors/connection.js';
-import type { LagOf } from '../../core/channel-info.js';
+import type { LagOf } from '../../core/reports/channel-info.js';
 
 /**
  * Removes a durable that has no subscribers. STAN removes a durable when its last member unsubscribes, so this

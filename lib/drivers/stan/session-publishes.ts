@@ -1,8 +1,8 @@
 import type { PublishAttemptDone } from '../../core/driver/driver.js';
-import { OpenAttempts } from '../shared/open-attempts.js';
 import type { StanError } from '../../core/errors/base.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
-import type { EncodedData } from '../../core/encoded-data.js';
+import type { EncodedData } from '../../core/util/encoded-data.js';
+import { OpenAttempts } from '../shared/open-attempts.js';
 import { createUnknownClientError } from './liveness.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { guidLength, PublishGuids, PublishEncoder } from './publish-message.js';

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
 
-import { isDoneWithin, queueMicrotask, setImmediate } from '../../core/clock.js';
 import type {
   BrokerNames,
   BrokerDescription,
@@ -24,7 +23,8 @@ import {
 } from '../../core/errors/connection.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
-import type { EncodedData } from '../../core/encoded-data.js';
+import { isDoneWithin, queueMicrotask, setImmediate } from '../../core/util/clock.js';
+import type { EncodedData } from '../../core/util/encoded-data.js';
 import { CoreClient } from '../shared/core-client.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { FailedAttempt, DriverDependencies } from '../shared/reconnector.js';

@@ -1,6 +1,5 @@
-import { afterAtMost, queueMicrotask } from '../../core/clock.js';
-import type { Clock } from '../../core/clock.js';
 import type { PublishAttemptDone, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { StanError } from '../../core/errors/base.js';
 import {
   CloseTimeoutError,
   ConnectFailedError,
@@ -9,21 +8,22 @@ import {
   SessionLostError,
   StanClosedError,
 } from '../../core/errors/connection.js';
-import { StanError } from '../../core/errors/base.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
-import type { EncodedData } from '../../core/encoded-data.js';
+import { afterAtMost, queueMicrotask } from '../../core/util/clock.js';
+import type { Clock } from '../../core/util/clock.js';
+import type { EncodedData } from '../../core/util/encoded-data.js';
 import { ReconnectDelay } from '../shared/reconnect-delay.js';
 import { StanInboundMessages } from './inbound-messages.js';
 import type { MessageReceiver } from './inbound-messages.js';
-import { createOutboundCommands } from './outbound-commands.js';
-import type { OutboundCommands } from './outbound-commands.js';
 import { PingMonitor, createUnknownClientError, TransportMonitor } from './liveness.js';
 import type { PingTarget, PingMonitorListener } from './liveness.js';
+import { createOutboundCommands } from './outbound-commands.js';
+import type { OutboundCommands } from './outbound-commands.js';
+import { classifyStanError } from './server-errors.js';
 import { SessionPublishes } from './session-publishes.js';
 import { createStanClient, disablePingTimer, toClientOptions, toSubscriptionOptions } from './stan-client.js';
 import type { VendorConnect } from './stan-client.js';
-import { classifyStanError } from './server-errors.js';
 import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mapping.js';
 import { watchReconnects } from './transport-attempts.js';
 import { assertConnectedClient, findAckIncompatibility, findIncompatibility } from './vendor-internals.js';

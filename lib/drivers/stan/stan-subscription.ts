@@ -1,7 +1,5 @@
 import type { Message } from 'node-nats-streaming';
 
-import { afterAtMost, nsPerMs } from '../../core/clock.js';
-import { retainShape } from '../../core/kept-shapes.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
@@ -14,6 +12,8 @@ import {
 import { MalformedMessageError } from '../../core/errors/delivery.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
+import { afterAtMost, nsPerMs } from '../../core/util/clock.js';
+import { retainShape } from '../../core/util/kept-shapes.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { createUnknownClientError } from './liveness.js';
 import { LostAckDetector } from './lost-ack-detector.js';

@@ -1,10 +1,10 @@
 import pLimit from 'p-limit';
 
-import { inParallel, subscribeConcurrency } from '../../core/in-parallel.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
+import { inParallel, subscribeConcurrency } from '../../core/util/in-parallel.js';
 import type { Reconnector } from '../shared/reconnector.js';
 import type { StanSession } from './stan-session.js';
 import { StanSubscription } from './stan-subscription.js';

@@ -1,14 +1,14 @@
-import { nsPerMs, pauseFor, systemClock } from '../../core/clock.js';
-import { Backoff } from '../../core/backoff.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
+import { Backoff } from '../../core/util/backoff.js';
+import { nsPerMs, pauseFor, systemClock } from '../../core/util/clock.js';
 import { messageIdName } from '../../drivers/jetstream/nats-headers.js';
-import type { Channelz } from '../../monitoring/index.js';
+import type { Channelz } from '../../stan-monitoring/index.js';
 import { findForwarder } from '../endpoints/channel-state.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
+import type { Endpoints } from '../endpoints/endpoints.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import { getPrivateSubjects } from '../endpoints/private-subjects.js';
 import { forwardedId } from '../endpoints/read-stream.js';
-import type { Endpoints } from '../endpoints/endpoints.js';
 import type { StanClock } from '../endpoints/stan-clock.js';
 import { forwarderDurable } from '../endpoints/tool-names.js';
 import { ChannelRun } from './channel-run.js';
@@ -17,11 +17,11 @@ import type { NewCopy } from './closed-stream.js';
 import { openClosedStream, restartNumbering } from './closed-stream.js';
 import { buildHeaders } from './event-headers.js';
 import { findRestart } from './find-restart.js';
-import { readForwarded } from './read-forwarded.js';
-import type { Forwarded } from './read-forwarded.js';
 import { fillGap } from './gaps.js';
 import { InOrder } from './in-order.js';
 import type { Gap } from './in-order.js';
+import { readForwarded } from './read-forwarded.js';
+import type { Forwarded } from './read-forwarded.js';
 import type { StreamWriter } from './stream-writer.js';
 
 export interface ChannelCopyOptions {

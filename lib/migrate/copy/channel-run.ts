@@ -1,5 +1,5 @@
-import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { systemClock } from '../../core/util/clock.js';
 import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { wrongLastSequence } from '../endpoints/fence.js';
 import { createNoReplyError, silenceMs } from './stream-writer.js';

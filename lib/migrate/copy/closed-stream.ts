@@ -1,7 +1,7 @@
 import { formatShellOption } from '../../core/errors/shell-command.js';
-import type { ChannelLimits, Channelz } from '../../monitoring/index.js';
 import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import type { ChannelLimits, Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import {
   findCopiedStream,
@@ -10,11 +10,11 @@ import {
   updateCopiedStream,
   widenWindow,
 } from '../endpoints/copied-stream.js';
+import type { JetStreamEndpoint, Endpoints } from '../endpoints/endpoints.js';
+import { readLastSequenceAfterFence } from '../endpoints/fence.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import { getClosedStreamConfig, getPrivateSubjects } from '../endpoints/private-subjects.js';
 import { estimateMaxBytes } from '../endpoints/stream-size.js';
-import { readLastSequenceAfterFence } from '../endpoints/fence.js';
-import type { JetStreamEndpoint, Endpoints } from '../endpoints/endpoints.js';
 
 /** The server's minimum `max_age`. */
 const minAgeNs = 100_000_000;

@@ -1,19 +1,19 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import pLimit from 'p-limit';
-import { pauseFor, systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
-import type { Channelz, Storez } from '../../monitoring/index.js';
-import { getChannelLimits } from '../../monitoring/channel-limits.js';
+import { pauseFor, systemClock } from '../../core/util/clock.js';
+import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
+import type { Channelz, Storez } from '../../stan-monitoring/index.js';
 import { readChannels } from '../endpoints/channel-state.js';
 import { allChannels, describeWithAdvice, serveProblems } from '../endpoints/copier-problems.js';
-import { MigrationError } from '../endpoints/migration.error.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
+import { computeMaxInFlight } from '../endpoints/in-flight.js';
+import { MigrationError } from '../endpoints/migration.error.js';
 import { StanClock } from '../endpoints/stan-clock.js';
 import { copierClientId } from '../endpoints/tool-names.js';
 import { ChannelCopy } from './channel-copy.js';
-import { computeMaxInFlight } from '../endpoints/in-flight.js';
 import { StreamWriter } from './stream-writer.js';
 
 export interface CopyOptions {

@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { errorText } from '../../core/errors/describe.js';
-import { systemClock } from '../../core/clock.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
+import { systemClock } from '../../core/util/clock.js';
 import type { InboundMessage } from '../../drivers/jetstream/connection/inbound-messages.js';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { JetStreamWire } from '../../drivers/jetstream/connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { rawHeaders, getProtocol } from '../../drivers/jetstream/connection/vendor-internals.js';
+import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { watchForbidden } from '../preflight/forbidden-subjects.js';
 
 /** Called once per write, without an error if the event is stored or is a duplicate. */

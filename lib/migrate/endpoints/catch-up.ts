@@ -1,5 +1,5 @@
-import { pauseFor, systemClock } from '../../core/clock.js';
-import type { Clock } from '../../core/clock.js';
+import { pauseFor, systemClock } from '../../core/util/clock.js';
+import type { Clock } from '../../core/util/clock.js';
 import { readChannels } from './channel-state.js';
 import type { ChannelState } from './channel-state.js';
 import type { Endpoints } from './endpoints.js';

@@ -1,6 +1,6 @@
-import type { Channelz } from '../../monitoring/index.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import type { Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 import { listStreams } from './copied-stream.js';
 import type { Endpoints } from './endpoints.js';

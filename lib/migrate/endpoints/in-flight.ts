@@ -1,4 +1,4 @@
-import type { Channelz } from '../../monitoring/index.js';
+import type { Channelz } from '../../stan-monitoring/index.js';
 
 /** The in-flight budget across all channels. */
 const eventsInFlight = 8_192;

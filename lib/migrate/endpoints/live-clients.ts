@@ -1,6 +1,6 @@
-import type { Clientz } from '../../monitoring/index.js';
-import { getNativeClient } from './native-client.js';
+import type { Clientz } from '../../stan-monitoring/index.js';
 import type { StanEndpoint } from './endpoints.js';
+import { getNativeClient } from './native-client.js';
 import { copierClientId, createProbeClientId } from './tool-names.js';
 
 /** Allows for a busy process. The server itself waits only 500 ms before it lets a client id be taken over. */

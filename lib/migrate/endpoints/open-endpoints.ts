@@ -1,20 +1,20 @@
-import { systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { ConnectFailedError, ConnectTimeoutError, DuplicateClientIdError } from '../../core/errors/connection.js';
-import { resolveConnectionOptions } from '../../core/options/resolve-server.js';
 import { uniqueClientId } from '../../core/options/connection.js';
-import { JetStreamApi, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { resolveConnectionOptions } from '../../core/options/resolve-server.js';
+import { systemClock } from '../../core/util/clock.js';
 import {
   closeConnection,
   getInboxPrefix,
   openConnection,
 } from '../../drivers/jetstream/connection/jetstream-connection.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
+import { JetStreamApi, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { StanDriver } from '../../drivers/stan/stan-driver.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
-import { StanMonitoring } from '../../monitoring/index.js';
-import { assertSameSystem } from './same-system.js';
+import { StanMonitoring } from '../../stan-monitoring/index.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints.js';
+import { assertSameSystem } from './same-system.js';
 
 /** How to reach both servers. The URLs may contain credentials. */
 export interface EndpointOptions {

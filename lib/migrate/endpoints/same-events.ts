@@ -1,12 +1,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { inParallel } from '../../core/in-parallel.js';
 import type { Driver } from '../../core/driver/driver.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type { ChannelState } from './channel-state.js';
 import { findCopiedStream } from './copied-stream.js';
 import type { CopiedStream } from './copied-stream.js';
+import type { JetStreamEndpoint, Endpoints } from './endpoints.js';
 import { readFirst, readTimestamp } from './first-event.js';
 import { MigrationError } from './migration.error.js';
-import type { JetStreamEndpoint, Endpoints } from './endpoints.js';
 import { createProbeClientId } from './tool-names.js';
 
 /** How long the copier may take to detect that STAN was restarted without its events. */

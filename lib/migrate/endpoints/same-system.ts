@@ -1,10 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { uniqueClientId } from '../../core/options/connection.js';
+import { systemClock } from '../../core/util/clock.js';
+import type { StanEndpoint } from './endpoints.js';
 import { MigrationError } from './migration.error.js';
 import { getNativeClient } from './native-client.js';
-import type { StanEndpoint } from './endpoints.js';
 import { createProbeClientId } from './tool-names.js';
 
 /** A follower learns of a new session with a short delay. */

@@ -1,5 +1,5 @@
-import { nsPerMs, systemClock } from '../../core/clock.js';
-import type { StanMonitoring } from '../../monitoring/index.js';
+import { nsPerMs, systemClock } from '../../core/util/clock.js';
+import type { StanMonitoring } from '../../stan-monitoring/index.js';
 
 /** The STAN server's clock, which stamped its events. The local clock may be off by hours. */
 export class StanClock {

@@ -1,4 +1,4 @@
-import type { ChannelLimits } from '../../monitoring/index.js';
+import type { ChannelLimits } from '../../stan-monitoring/index.js';
 
 /** JetStream counts more overhead per event than STAN. */
 const overheadPerEvent = 128;

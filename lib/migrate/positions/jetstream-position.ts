@@ -1,9 +1,9 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { systemClock } from '../../core/clock.js';
-import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
-import { MigrationError } from '../endpoints/migration.error.js';
-import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import { systemClock } from '../../core/util/clock.js';
 import { expireAckWait, shortAckWaitTakesMs } from '../../drivers/jetstream/reading/jetstream-consumer.js';
+import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
+import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import { MigrationError } from '../endpoints/migration.error.js';
 import { findConsumer, createClosedConsumer, setStage, moverGroup } from './moved-consumer.js';
 import type { ConsumerRef, FoundConsumer, MovedConsumer, MoveRecord } from './moved-consumer.js';
 import { describeDurable } from './stan-durable.js';

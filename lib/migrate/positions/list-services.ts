@@ -1,8 +1,8 @@
-import type { Channelz, StanMonitoring } from '../../monitoring/index.js';
 import { getControlSubject } from '../../core/options/service.js';
+import { inParallel } from '../../core/util/in-parallel.js';
+import type { Channelz, StanMonitoring } from '../../stan-monitoring/index.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { isOwnClient } from '../endpoints/tool-names.js';
-import { inParallel } from '../../core/in-parallel.js';
 import { findConsumer, toConsumerRef, findCurrentBroker, toMoved } from './moved-consumer.js';
 import type { DurablePosition, Reader, Service, Services } from './service.js';
 import { listDurables } from './stan-durable.js';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { Channelz, StanMonitoring, Subscriptionz } from '../../monitoring/index.js';
-import { groupRows } from '../../monitoring/monitored-channels.js';
+import type { Channelz, StanMonitoring, Subscriptionz } from '../../stan-monitoring/index.js';
+import { groupRows } from '../../stan-monitoring/monitored-channels.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import { isOwnClient } from '../endpoints/tool-names.js';
 import type { DurableIdentity } from './service.js';

@@ -1,6 +1,6 @@
 import type { Driver } from '../../core/driver/driver.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
-import type { StanMonitoring } from '../../monitoring/index.js';
+import type { StanMonitoring } from '../../stan-monitoring/index.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import { assertLeader } from '../endpoints/same-system.js';
 import { describeDurable, lookUpDurable, assertStopped } from './stan-durable.js';

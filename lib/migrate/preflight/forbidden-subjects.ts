@@ -1,4 +1,4 @@
-import { setImmediate } from '../../core/clock.js';
+import { setImmediate } from '../../core/util/clock.js';
 import { rawHeaders } from '../../drivers/jetstream/connection/vendor-internals.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 

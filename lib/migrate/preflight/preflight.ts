@@ -1,14 +1,14 @@
-import { inParallel } from '../../core/in-parallel.js';
+import { inParallel } from '../../core/util/in-parallel.js';
+import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
 import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import type { ChannelState } from '../endpoints/channel-state.js';
 import { hasCopyLimits } from '../endpoints/copied-stream.js';
-import { MigrationError } from '../endpoints/migration.error.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import { MigrationError } from '../endpoints/migration.error.js';
 import type { Account } from './account.js';
 import { getUsage } from './account.js';
 import { maxBytesProblems } from './max-bytes.js';
 import { permissionProblems } from './permissions.js';
-import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
 import type { ConsumerScope, PreflightFailure, Step } from './permissions.js';
 
 /** The channels and consumers that a step affects. */

@@ -1,7 +1,7 @@
-import { systemClock } from '../../core/clock.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import type { ResolvedClientOptions } from '../../core/options/server-and-client.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
+import { systemClock } from '../../core/util/clock.js';
 import { RequestClient } from '../requests/request-client.js';
 
 /**

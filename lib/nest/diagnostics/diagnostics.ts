@@ -1,9 +1,9 @@
 import { Transport } from '@nestjs/microservices';
 
 import type { Driver } from '../../core/driver/driver.js';
-import type { StanEventStore } from '../../core/event-store.js';
-import type { GatedHandler } from '../../core/inbox/gated-handler.js';
+import type { GatedHandler } from '../../core/exactly-once/gated-handler.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
 import type { CheckedHandlers } from '../handlers/handlers.js';
 import { nestPatches } from '../patches/patch-table.js';
 import type { AttachedApp } from '../patches/registration.js';

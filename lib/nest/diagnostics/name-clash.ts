@@ -1,7 +1,7 @@
 import type { Driver } from '../../core/driver/driver.js';
-import { getQueriedCluster } from '../../core/failing-events.js';
-import { diffHandlers, haveCommonSubject, listHandlers, MemberDiscovery } from '../../core/group-members.js';
-import type { GroupHandlers, HandlerBySubject } from '../../core/group-members.js';
+import { diffHandlers, haveCommonSubject, listHandlers, MemberDiscovery } from '../../core/instances/group-members.js';
+import type { GroupHandlers, HandlerBySubject } from '../../core/instances/group-members.js';
+import { getQueriedCluster } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 

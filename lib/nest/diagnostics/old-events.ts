@@ -1,6 +1,6 @@
-import { isDoneWithin, nsPerMs } from '../../core/clock.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { createProbeRequest } from '../../core/driver/driver.js';
+import { isDoneWithin, nsPerMs } from '../../core/util/clock.js';
 
 /** How long the server may take to send the first and the last event of a channel. */
 const readTimeoutMs = 5_000;

@@ -1,10 +1,10 @@
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 
-import { systemClock } from '../../core/clock.js';
+import { systemClock } from '../../core/util/clock.js';
 import type { ClientStan } from '../client-stan.js';
-import { findHandlers } from './ignored-methods.js';
 import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
+import { findHandlers } from './ignored-methods.js';
 
 /** How long after HTTP is listening the event handlers must have been started. */
 const startTimeoutMs = 1_000;

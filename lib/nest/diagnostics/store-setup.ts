@@ -1,4 +1,4 @@
-import type { StanEventStore } from '../../core/event-store.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
 
 /** Logs the warning of a store once, although a server and an outbox may share it. */
 export function checkStoreSetup(store: StanEventStore | undefined, warn: (text: string) => void): void {

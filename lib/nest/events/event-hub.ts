@@ -1,11 +1,11 @@
 import { types } from 'node:util';
 
-import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
 import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
 import type { DriverEvent } from '../../core/driver/driver.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import type { CountingEvent } from '../../core/inbox/gated-handler.js';
+import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
+import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 
 /** An async listener is typed as a void function, but returns a promise. */
 type Listener = (event: never) => unknown;

@@ -6,12 +6,12 @@ import type {
   DeliverySkippedEvent,
   HandlerErrorEvent,
 } from '../../core/delivery/delivery-event.js';
-import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
 import type { BrokerDescription, DriverEvent } from '../../core/driver/driver.js';
 import { describeCauses } from '../../core/errors/cause-chain.js';
 import { describeError, isError, plural } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
-import type { CountingEvent } from '../../core/inbox/gated-handler.js';
+import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
+import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 import { isRetryLater } from '../handlers/exceptions.js';
 import { logLine } from '../log/log.js';
 import type { Line, LogFields, SafeLogger } from '../log/log.js';

@@ -1,14 +1,14 @@
 import type { Logger } from '@nestjs/common';
 
-import type { SubscriptionLag } from '../../core/channel-info.js';
-import { isDoneWithin } from '../../core/clock.js';
 import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
-import { LostEvents } from '../../core/delivery/lost-events.js';
-import type { LossInfo } from '../../core/delivery/lost-events.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
-import type { CountingEvent } from '../../core/inbox/gated-handler.js';
+import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
 import { publishConnectionEvent, publishDeliveryEvent } from '../../core/observe/telemetry.js';
 import type { ResolvedServerOptions, StanLagSource } from '../../core/options/server-and-client.js';
+import type { SubscriptionLag } from '../../core/reports/channel-info.js';
+import { LostEvents } from '../../core/reports/lost-events.js';
+import type { LossInfo } from '../../core/reports/lost-events.js';
+import { isDoneWithin } from '../../core/util/clock.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 import { SafeLogger } from '../log/log.js';
 import { EventHub } from './event-hub.js';

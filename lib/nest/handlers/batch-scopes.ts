@@ -1,7 +1,7 @@
+import type { BatchInbox, InboxTarget } from '../../core/batches/batch-inbox.js';
+import type { BatchScope } from '../../core/batches/batch-run.js';
 import { HandlerConflictError, InvalidOptionError } from '../../core/errors/options.js';
-import type { BatchInbox, InboxTarget } from '../../core/inbox/batch-inbox.js';
-import type { BatchScope } from '../../core/inbox/batch-run.js';
-import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
+import { getInboxConsumer } from '../../core/exactly-once/inbox-gate.js';
 import type { InboxOptions } from '../../core/options/exactly-once.js';
 import { getRecordOwner } from './handlers.js';
 import type { SubscribableHandler } from './handlers.js';

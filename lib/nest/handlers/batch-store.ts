@@ -1,9 +1,9 @@
 import { types } from 'node:util';
 
-import { isDoneWithin } from '../../core/clock.js';
 import { NoReplicaSetError, StoreSchemaError } from '../../core/errors/stores-and-tools.js';
-import type { StanEventStore } from '../../core/event-store.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
+import { isDoneWithin } from '../../core/util/clock.js';
 import type { NestModules } from '../patches/registration.js';
 import { StanBatch } from '../stan-batch.js';
 import { requireStore } from './handlers.js';

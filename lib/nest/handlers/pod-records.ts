@@ -1,6 +1,6 @@
-import type { StanEventStore } from '../../core/event-store.js';
-import { getInboxConsumer } from '../../core/inbox/inbox-gate.js';
-import { startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import { getInboxConsumer } from '../../core/exactly-once/inbox-gate.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
+import { startTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { CheckedHandlers, SubscribableHandler } from './handlers.js';
 
 /**

@@ -1,5 +1,3 @@
-import { DeadLetterAssembler, parseDeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
-import type { DeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
 import {
   decodePayload,
   encodeDeadLetter,
@@ -11,13 +9,15 @@ import {
   unwrapFailedReplay,
 } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
+import { DeadLetterAssembler, parseDeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
+import type { DeadLetterReference } from '../../core/dead-letters/dead-letter-parts.js';
 import type { Run } from '../../core/delivery/run.js';
 import type { Source } from '../../core/delivery/sources.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
-import { covers } from '../../core/options/subject-patterns.js';
 import { resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
+import { covers } from '../../core/options/subject-patterns.js';
 import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from '../../core/options/subscription.js';
-import { Mutex } from '../../core/synchronization.js';
+import { Mutex } from '../../core/util/synchronization.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import { NonRetriableException } from './exceptions.js';
 import type { SubscribableHandler } from './handlers.js';

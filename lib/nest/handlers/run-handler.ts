@@ -1,14 +1,14 @@
+import { BatchRun } from '../../core/batches/batch-run.js';
+import type { BatchScope } from '../../core/batches/batch-run.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
-import { BatchRun } from '../../core/inbox/batch-run.js';
-import type { BatchScope } from '../../core/inbox/batch-run.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
-import { isPattern } from '../../core/options/subject-patterns.js';
 import type { HandleAbout } from '../../core/options/server-and-client.js';
+import { isPattern } from '../../core/options/subject-patterns.js';
 import { DecodedEvent } from '../../core/payload/codec.js';
-import type { SubscribableHandler } from './handlers.js';
 import { getDirectCall, isThenable } from '../patches/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
 import { StanContext } from '../stan-context.js';
+import type { SubscribableHandler } from './handlers.js';
 import { runBetweenHooks } from './processing-hooks.js';
 import type { ProcessingHooks } from './processing-hooks.js';
 import { untilComplete } from './until-complete.js';

@@ -1,5 +1,6 @@
 import { StanError } from '../../core/errors/base.js';
-import { Expect, ExpectGiven, ExpectWholeNumber, isObject, readOptionGroup } from '../../core/options/rules.js';
+import { readOptionGroup } from '../../core/options/read-options.js';
+import { Expect, ExpectGiven, ExpectWholeNumber, isObject } from '../../core/options/rules.js';
 
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
 export function parseLagRules(options: HealthLagOptions): LagRules {

@@ -2,9 +2,9 @@ import type { Observable, Subscription } from 'rxjs';
 
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { assertObjectIfSet } from '../../core/options/rules.js';
-import { checkLag, parseLagRules } from './lag-health.js';
+import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { StanOutbox } from '../stan-outbox.js';
+import { checkLag, parseLagRules } from './lag-health.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
 
 /**

@@ -2,30 +2,25 @@ import cluster from 'node:cluster';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 
+import { readJetStreamAccess, withJetStreamAccess } from '../../core/environment/connection-variables.js';
+import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
+import type { Environment } from '../../core/environment/environment.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { describeFileError, redactPath, redactServerUrl } from '../../core/errors/redact.js';
-import { createOptionLocation } from '../../core/options/resolve-server.js';
 import { clientIdSourceKey, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
 import type { StanDriverChoice } from '../../core/options/connection.js';
+import { assertObjectIfSet, assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
+import { createOptionLocation } from '../../core/options/resolve-server.js';
+import { Expect, getOptionNames } from '../../core/options/rules.js';
 import { clientOptionGroups, serverOptionGroups } from '../../core/options/server-and-client.js';
 import type { StanClientOptions, StanServerOptions } from '../../core/options/server-and-client.js';
-import {
-  assertObjectIfSet,
-  Expect,
-  getOptionNames,
-  assertKnownOptions,
-  readKnownOptions,
-} from '../../core/options/rules.js';
 import { getControlSubject, isServiceName, serviceNameExpected } from '../../core/options/service.js';
-import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
-import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
-import { readJetStreamAccess, withJetStreamAccess } from '../../core/environment/connection-variables.js';
-import type { Environment } from '../../core/environment/environment.js';
 import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
+import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
+import { StanLag, StanMonitoring } from '../../stan-monitoring/index.js';
+import { isHttpUrls } from '../../stan-monitoring/monitoring-options.js';
 import { testEnvironment } from './test-environment.js';
 import type { TestEnvironment } from './test-environment.js';
-import { StanLag, StanMonitoring } from '../../monitoring/index.js';
-import { isHttpUrls } from '../../monitoring/monitoring-options.js';
 
 /**
  * Options of `StanModule.forRoot()`. Only `service` is required. Defaults come from that name and from the environment

@@ -2,7 +2,7 @@ import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
-import { MissingLag, StanLag } from '../../monitoring/index.js';
+import { MissingLag, StanLag } from '../../stan-monitoring/index.js';
 import { ClientStan } from '../client-stan.js';
 import { hasStatus, isRealClient } from '../client/mock-client.js';
 import { ServiceDiagnostics } from '../diagnostics/service-diagnostics.js';

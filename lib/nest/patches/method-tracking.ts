@@ -1,10 +1,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import { isDoneWithin } from '../../core/clock.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { hasBrand } from '../../core/errors/base.js';
 import { UnfinishedHandlerError, withRunningHandler } from '../../core/errors/delivery.js';
-import { IdleSignal } from '../../core/synchronization.js';
+import { isDoneWithin } from '../../core/util/clock.js';
+import { IdleSignal } from '../../core/util/synchronization.js';
 import { patchMethod } from './patch-method.js';
 
 /**

@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import { setImmediate } from '../../core/clock.js';
 import { isStackOverflow } from '../../core/errors/validator-errors.js';
 import { isPromise } from '../../core/payload/codec.js';
+import { setImmediate } from '../../core/util/clock.js';
 import { patchMethod } from './patch-method.js';
 
 /**

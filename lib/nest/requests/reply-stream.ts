@@ -2,9 +2,9 @@ import { NatsRecord } from '@nestjs/microservices';
 import { isObservable, Subject, takeUntil } from 'rxjs';
 import type { Observable } from 'rxjs';
 
-import { queueMicrotask } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { isError } from '../../core/errors/describe.js';
+import { queueMicrotask } from '../../core/util/clock.js';
 import type { SafeLogger } from '../log/log.js';
 import { toHeaderList } from './request-headers.js';
 

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import type { Observer } from 'rxjs';
 
-import { afterRealTime, systemClock } from '../../core/clock.js';
 import type { CoreMessage, HeaderList } from '../../core/driver/core-nats.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../../core/errors/connection.js';
@@ -9,7 +8,8 @@ import { errorText } from '../../core/errors/describe.js';
 import { SerializationFailedError } from '../../core/errors/publish.js';
 import { NoReplyError, NoRespondersError } from '../../core/errors/requests.js';
 import { isObject } from '../../core/options/rules.js';
-import { IdleSignal } from '../../core/synchronization.js';
+import { afterRealTime, systemClock } from '../../core/util/clock.js';
+import { IdleSignal } from '../../core/util/synchronization.js';
 import { noStreamHeader, toMetadata } from './request-headers.js';
 
 /** The open requests of one client connection, and the inbox that receives their replies. A request is sent at most once. */

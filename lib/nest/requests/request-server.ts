@@ -1,6 +1,5 @@
 import { NatsContext } from '@nestjs/microservices';
 
-import { isDoneWithin, systemClock } from '../../core/clock.js';
 import type { CoreHeaders, CoreMessage } from '../../core/driver/core-nats.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
@@ -8,7 +7,8 @@ import { ignoreRejection, plural } from '../../core/errors/describe.js';
 import { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { isObject } from '../../core/options/rules.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
-import { IdleSignal } from '../../core/synchronization.js';
+import { isDoneWithin, systemClock } from '../../core/util/clock.js';
+import { IdleSignal } from '../../core/util/synchronization.js';
 import { runBetweenHooks } from '../handlers/processing-hooks.js';
 import type { ProcessingHooks } from '../handlers/processing-hooks.js';
 import type { SafeLogger } from '../log/log.js';

@@ -5,7 +5,8 @@ import type { Observer } from 'rxjs';
 
 import type { HeaderList } from '../../core/driver/core-nats.js';
 import type { GuardedTelemetry } from '../../core/observe/telemetry.js';
-import { assertKnownOptions, ExpectDurationMs, readKnownOptions } from '../../core/options/rules.js';
+import { assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
+import { ExpectDurationMs } from '../../core/options/rules.js';
 import type { RequestClient } from './request-client.js';
 import { toHeaderList, toHeaderMap } from './request-headers.js';
 import { toRequestSubject } from './request-subject.js';

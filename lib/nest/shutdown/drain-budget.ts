@@ -1,4 +1,4 @@
-import { systemClock } from '../../core/clock.js';
+import { systemClock } from '../../core/util/clock.js';
 
 /** A client always gets this long to drain, for publishes that only wait for their ack. */
 const minDrainMs = 300;

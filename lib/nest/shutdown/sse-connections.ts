@@ -1,7 +1,7 @@
 import type { Server, ServerResponse } from 'node:http';
 
-import { systemClock } from '../../core/clock.js';
-import { PeriodicTask } from '../../core/periodic-task.js';
+import { systemClock } from '../../core/util/clock.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
 
 /**
  * Ends the Server-Sent Events connections of an HTTP server at shutdown. Nest waits for every open response, and these

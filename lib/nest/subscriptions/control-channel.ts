@@ -1,6 +1,7 @@
-import { isDoneWithin } from '../../core/clock.js';
 import { parseDeadLetterRequests, withRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
+import type { Driver, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { NewerEventVersionError } from '../../core/errors/delivery.js';
 import {
   PauseHistory,
   encodeChangeHeader,
@@ -8,10 +9,9 @@ import {
   newerPausesVersion,
   parsePauses,
   pausesVersion,
-} from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
-import type { Driver, DriverSubscriptionRequest } from '../../core/driver/driver.js';
-import { NewerEventVersionError } from '../../core/errors/delivery.js';
+} from '../../core/instances/pauses.js';
+import type { StanPause } from '../../core/instances/pauses.js';
+import { isDoneWithin } from '../../core/util/clock.js';
 
 /** How long a start waits for the last event of the control channel. STAN does not report that a channel is empty. */
 const emptyAfterMs = 1_000;

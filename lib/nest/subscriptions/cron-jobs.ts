@@ -1,15 +1,15 @@
-import { ownSubscriptions } from '../../core/channel-info.js';
-import { realTimeOf } from '../../core/clock.js';
 import type { CronChannelSetup } from '../../core/cron/cron-channel.js';
 import { CronPublisher } from '../../core/cron/cron-publisher.js';
 import { CronSchedule } from '../../core/cron/cron-schedule.js';
 import { StoredSchedules } from '../../core/cron/stored-schedules.js';
 import { printable } from '../../core/errors/printable.js';
-import { getQueriedCluster, queryInstances } from '../../core/failing-events.js';
-import { listReportedSchedules } from '../../core/handler-timing.js';
-import type { CronInfo } from '../../core/handler-timing.js';
-import { assertKnownNames } from '../../core/options/rules.js';
-import type { ProblemRegistry } from '../../core/problems.js';
+import { getQueriedCluster, queryInstances } from '../../core/instances/instance-query.js';
+import { assertKnownNames } from '../../core/options/read-options.js';
+import { ownSubscriptions } from '../../core/reports/channel-info.js';
+import { listReportedSchedules } from '../../core/reports/handler-timing.js';
+import type { CronInfo } from '../../core/reports/handler-timing.js';
+import type { ProblemRegistry } from '../../core/reports/problems.js';
+import { realTimeOf } from '../../core/util/clock.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import type { ServerContext } from './handler-subscription.js';
 

@@ -1,6 +1,6 @@
-import type { ReportedProblem, RunningInstance } from '../../core/failing-events.js';
-import type { HandlerTiming } from '../../core/handler-timing.js';
+import type { ReportedProblem, RunningInstance } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { HandlerTiming } from '../../core/reports/handler-timing.js';
 import type { HandlerSubscription } from './handler-subscription.js';
 
 /** What an instance replies to `doctor` and the dashboard about itself. */

@@ -1,7 +1,7 @@
-import type { Clock } from '../../core/clock.js';
 import type { Driver, DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
-import { PeriodicTask } from '../../core/periodic-task.js';
-import { Mutex } from '../../core/synchronization.js';
+import type { Clock } from '../../core/util/clock.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
+import { Mutex } from '../../core/util/synchronization.js';
 
 /** The largest window, as a multiple of `maxInFlight`. */
 const maxFactor = 16;

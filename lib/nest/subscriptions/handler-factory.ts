@@ -1,23 +1,23 @@
-import { systemClock } from '../../core/clock.js';
-import type { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
+import { BatchInbox } from '../../core/batches/batch-inbox.js';
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
+import type { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
 import { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeliveryEvent, DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
-import { Quota } from '../../core/delivery/quota.js';
 import { redeliveryTimeoutMs } from '../../core/delivery/tracked-event.js';
 import type { DriverMessage } from '../../core/driver/driver.js';
 import { describeError } from '../../core/errors/describe.js';
 import { deadLetterCommand } from '../../core/errors/shell-command.js';
-import type { StanEventStore } from '../../core/event-store.js';
-import { BatchInbox } from '../../core/inbox/batch-inbox.js';
-import type { CountingEvent, Gate, GatedHandler } from '../../core/inbox/gated-handler.js';
-import { Gates } from '../../core/inbox/gates.js';
+import type { CountingEvent, Gate, GatedHandler } from '../../core/exactly-once/gated-handler.js';
+import { Gates } from '../../core/exactly-once/gates.js';
+import { Quota } from '../../core/limits/quota.js';
 import { HandleObserver } from '../../core/observe/handle-observer.js';
 import { GuardedTelemetry, isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { createDecoder } from '../../core/payload/codec.js';
-import type { ProblemRegistry } from '../../core/problems.js';
+import type { ProblemRegistry } from '../../core/reports/problems.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
+import { systemClock } from '../../core/util/clock.js';
 import { BatchScopes } from '../handlers/batch-scopes.js';
 import { exceptionClassifier } from '../handlers/exceptions.js';
 import { createDecode, requireStore } from '../handlers/handlers.js';
@@ -84,13 +84,13 @@ export class HandlerFactory {
       const observed = observe(handler);
       const gatedHandler = gated.get(handler);
       const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
-      const slots = gate === undefined ? undefined : this.gates?.slots;
+      const connections = gate === undefined ? undefined : this.gates?.connections;
       const { rateLimit } = handler.options;
       const quota =
         typeof rateLimit === 'object'
           ? this.waiting.createRate(handler, rateLimit.perSecond)
           : this.quotas.get(rateLimit);
-      const limits = [quota, slots].filter((limit) => limit !== undefined);
+      const limits = [quota, connections].filter((limit) => limit !== undefined);
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
         ...this.waiting.createSetup(handler),

@@ -1,12 +1,12 @@
 import { setMaxListeners } from 'node:events';
 
-import { systemClock } from '../../core/clock.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
-import { PublishRefusedError } from '../../core/errors/publish.js';
 import { isError } from '../../core/errors/describe.js';
-import { PeriodicTask } from '../../core/periodic-task.js';
-import type { ProblemRegistry } from '../../core/problems.js';
+import { PublishRefusedError } from '../../core/errors/publish.js';
+import type { ProblemRegistry } from '../../core/reports/problems.js';
+import { systemClock } from '../../core/util/clock.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
 
 const retryIntervalMs = 60_000;
 

@@ -1,8 +1,8 @@
-import { systemClock } from '../../core/clock.js';
-import { activePauses, withoutPause, withPause } from '../../core/delivery/pauses.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
-import { maxTimerMs } from '../../core/options/rules.js';
-import { PeriodicTask } from '../../core/periodic-task.js';
+import { activePauses, withoutPause, withPause } from '../../core/instances/pauses.js';
+import type { StanPause } from '../../core/instances/pauses.js';
+import { maxTimerMs } from '../../core/options/bounds.js';
+import { systemClock } from '../../core/util/clock.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
 import type { ControlChannel } from './control-channel.js';
 
 const retryIntervalMs = 30_000;

@@ -1,22 +1,22 @@
 import pLimit from 'p-limit';
 
-import { getServiceName } from '../../core/channel-info.js';
-import { isDoneWithin, systemClock } from '../../core/clock.js';
-import { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
-import type { StanPause } from '../../core/delivery/pauses.js';
+import { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
 import { describeError, plural } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
-import { getQueriedCluster, serveFailingEvents } from '../../core/failing-events.js';
-import type { ReportedProblem } from '../../core/failing-events.js';
-import type { HandlerTiming } from '../../core/handler-timing.js';
-import { subscribeConcurrency } from '../../core/in-parallel.js';
+import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
+import type { ReportedProblem } from '../../core/instances/instance-query.js';
+import type { StanPause } from '../../core/instances/pauses.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { PeriodicTask } from '../../core/periodic-task.js';
-import { describeStall, ProblemRegistry } from '../../core/problems.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { HandlerTiming } from '../../core/reports/handler-timing.js';
+import { describeStall, ProblemRegistry } from '../../core/reports/problems.js';
+import { isDoneWithin, systemClock } from '../../core/util/clock.js';
+import { subscribeConcurrency } from '../../core/util/in-parallel.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
 import { toSubscriptionIdentity } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import { findHandlersWithServiceRecords } from '../handlers/pod-records.js';
@@ -29,10 +29,10 @@ import { CronJobs } from './cron-jobs.js';
 import { describeInstance } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
 import type { HandlerSubscription } from './handler-subscription.js';
-import { Startup } from './startup.js';
 import type { HandlerLoad, ServerContext, SubscriptionState } from './handler-subscription.js';
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
+import { Startup } from './startup.js';
 import { checkStream } from './stream-checks.js';
 
 /** A server's subscriptions to one driver, from `listen()` to `close()`: it subscribes, pauses and drains them. */

@@ -1,12 +1,12 @@
 import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
-import { Quota } from '../../core/delivery/quota.js';
 import { RetryRecords } from '../../core/delivery/retry-records.js';
-import { SlotLimiter } from '../../core/delivery/slot-limiter.js';
 import type { WaitingStream } from '../../core/driver/waiting-stream.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import type { ProblemRegistry } from '../../core/problems.js';
+import { IntervalLimiter } from '../../core/limits/interval-limiter.js';
+import { Quota } from '../../core/limits/quota.js';
+import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 import type { ServerContext } from './handler-subscription.js';
 
@@ -69,7 +69,7 @@ export class WaitingStreams {
     const { clock, events } = this.context;
     const stream = this.streams.get(handler);
     if (stream === undefined || perSecond === undefined) return undefined;
-    const limiter = new SlotLimiter(stream, clock, perSecond, [handler.subject, ...key]);
+    const limiter = new IntervalLimiter(stream, clock, perSecond, [handler.subject, ...key]);
     const { problems } = this;
     return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, log: events.log });
   }

@@ -1,5 +1,5 @@
-import type { EntityVersion, ParkedEvent } from '../../core/event-store.js';
-import { toStoreKey } from '../../core/store-keys.js';
+import type { EntityVersion, ParkedEvent } from '../../core/store/event-store.js';
+import { toStoreKey } from '../../core/store/store-keys.js';
 import type { MongoDocument } from './driver.js';
 
 /** Checks a value before it enters a filter, where an object would be an operator. Apps call the store directly too. */

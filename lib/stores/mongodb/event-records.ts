@@ -1,5 +1,5 @@
-import type { EventRecords, RecordedEvent } from '../../core/event-records.js';
-import type { EntityVersion } from '../../core/event-store.js';
+import type { EventRecords, RecordedEvent } from '../../core/store/event-records.js';
+import type { EntityVersion } from '../../core/store/event-store.js';
 import { toParkedEvent } from './documents.js';
 import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';

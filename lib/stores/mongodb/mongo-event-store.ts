@@ -1,6 +1,8 @@
 import { Logger } from '@nestjs/common';
 import { NoReplicaSetError, StoreReadOnlyError, StoreSchemaError } from '../../core/errors/stores-and-tools.js';
-import { StanEventStore } from '../../core/event-store.js';
+import { getDefaults, readOptionGroup } from '../../core/options/read-options.js';
+import { CommitListeners } from '../../core/outbox/commit-listeners.js';
+import { StanEventStore } from '../../core/store/event-store.js';
 import type {
   Advance,
   EntityVersion,
@@ -11,13 +13,11 @@ import type {
   ParkedStream,
   TransactionLimit,
   VersionedEntity,
-} from '../../core/event-store.js';
-import { InboxRetention, retentionConsumer } from '../../core/inbox/retention.js';
-import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
-import type { OutboxStore } from '../../core/outbox-store.js';
-import type { StoreAdmin } from '../../core/store-admin.js';
-import { CommitListeners } from '../../core/outbox/commit-listeners.js';
-import { pollTimeoutMs, scanTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+} from '../../core/store/event-store.js';
+import type { OutboxStore } from '../../core/store/outbox-store.js';
+import { InboxRetention, retentionConsumer } from '../../core/store/retention.js';
+import type { StoreAdmin } from '../../core/store/store-admin.js';
+import { pollTimeoutMs, scanTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
 import { duplicateKey, getCollection, hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';

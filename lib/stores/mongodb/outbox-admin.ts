@@ -1,6 +1,6 @@
 import { getRelayStates } from '../../core/outbox/heartbeat.js';
-import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
-import type { OutboxStats } from '../../core/outbox-store.js';
+import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/store/outbox-admin.js';
+import type { OutboxStats } from '../../core/store/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { hasCode } from './driver.js';
 import type { MongoCollection } from './driver.js';

@@ -1,4 +1,4 @@
-import type { OutboxStats } from '../../core/outbox-store.js';
+import type { OutboxStats } from '../../core/store/outbox-store.js';
 import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';
 

@@ -7,7 +7,7 @@ import type {
   OutboxRound,
   OutboxState,
   StoredOutboxEvent,
-} from '../../core/outbox-store.js';
+} from '../../core/store/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { duplicateKey, hasCode, ignoreCode } from './driver.js';
 import type { MongoSession } from './driver.js';

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 
 import { NoTransactionError } from '../../core/errors/delivery.js';
-import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/outbox-store.js';
-import { scanTimeoutMs, storeTimeoutMs } from '../../core/store-timeout.js';
+import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
+import { scanTimeoutMs, storeTimeoutMs } from '../../core/store/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { foundDocument } from './documents.js';
 import { hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';

@@ -1,6 +1,6 @@
 import { runsSuffix } from '../../core/options/service.js';
-import { recordKinds } from '../../core/service-records.js';
-import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
+import { recordKinds } from '../../core/store/service-records.js';
+import type { ServiceRecords, ServiceSelector } from '../../core/store/service-records.js';
 import { readAs } from './driver.js';
 import type { MongoDatabase } from './driver.js';
 

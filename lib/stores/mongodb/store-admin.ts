@@ -1,6 +1,6 @@
-import type { StanEventStore } from '../../core/event-store.js';
-import type { OutboxAdmin } from '../../core/outbox/outbox-admin.js';
-import type { EntityName, ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store-admin.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
+import type { OutboxAdmin } from '../../core/store/outbox-admin.js';
+import type { EntityName, ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store/store-admin.js';
 import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';
 import { readEventRecords } from './event-records.js';

@@ -3,7 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { isUnfinished, waitForHandler } from '../../core/errors/delivery.js';
 import { errorText } from '../../core/errors/describe.js';
 import { EarlyCommitError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
-import type { TransactionLimit } from '../../core/event-store.js';
+import type { TransactionLimit } from '../../core/store/event-store.js';
 import type { StanMongo } from './adapters.js';
 import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs, unauthorized } from './driver.js';
 import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';

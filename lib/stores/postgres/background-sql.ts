@@ -1,5 +1,5 @@
 import { StoreReadOnlyError } from '../../core/errors/stores-and-tools.js';
-import { storeTimeoutMs } from '../../core/store-timeout.js';
+import { storeTimeoutMs } from '../../core/store/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
 import { toDatabaseError } from './database-error.js';
 import { findPoolGetter } from './pools.js';

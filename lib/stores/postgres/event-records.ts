@@ -1,4 +1,4 @@
-import type { EventRecords, RecordedEvent } from '../../core/event-records.js';
+import type { EventRecords, RecordedEvent } from '../../core/store/event-records.js';
 import type { SqlRow } from './adapters/adapter.js';
 import { quoted } from './migrations.js';
 import { getCells, toTextList } from './rows.js';

@@ -1,5 +1,5 @@
-import { retentionConsumer } from '../../core/inbox/retention.js';
-import type { InboxRetention } from '../../core/inbox/retention.js';
+import { retentionConsumer } from '../../core/store/retention.js';
+import type { InboxRetention } from '../../core/store/retention.js';
 import { findPipeline, hasBegun } from './pipelining.js';
 import { getCells, toPlaceholders } from './rows.js';
 import { nameStatement } from './statement-names.js';

@@ -1,6 +1,6 @@
 import { getRelayStates } from '../../core/outbox/heartbeat.js';
-import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/outbox/outbox-admin.js';
-import type { OutboxStats } from '../../core/outbox-store.js';
+import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/store/outbox-admin.js';
+import type { OutboxStats } from '../../core/store/outbox-store.js';
 import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
 import { stateColumn, statsColumns, toStats } from './outbox-stats.js';

@@ -1,13 +1,13 @@
+import { getHeartbeatLease } from '../../core/outbox/heartbeat.js';
 import type {
   OutboxQuery,
   OutboxRefusal,
   OutboxRound,
   OutboxState,
   StoredOutboxEvent,
-} from '../../core/outbox-store.js';
-import { getHeartbeatLease } from '../../core/outbox/heartbeat.js';
-import type { Query } from './background-sql.js';
+} from '../../core/store/outbox-store.js';
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
+import type { Query } from './background-sql.js';
 import { getCells, toBuffer } from './rows.js';
 
 /** One round of the relay, in one short transaction. It keeps no session state, so it works through PgBouncer. */

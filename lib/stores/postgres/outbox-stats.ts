@@ -1,4 +1,4 @@
-import type { OutboxStats } from '../../core/outbox-store.js';
+import type { OutboxStats } from '../../core/store/outbox-store.js';
 
 const isLater = 'error IS NULL AND due_at IS NOT NULL AND due_at > CAST($1 AS bigint)';
 

@@ -1,4 +1,4 @@
-import type { NewOutboxEvent } from '../../core/outbox-store.js';
+import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import { lockBucket, markAsNumbered, toBucket } from './outbox-tables.js';
 import { nameStatement } from './statement-names.js';

@@ -5,8 +5,8 @@ import type {
   OutboxRound,
   OutboxStats,
   OutboxStore,
-} from '../../core/outbox-store.js';
-import { scanTimeoutMs, startTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+} from '../../core/store/outbox-store.js';
+import { scanTimeoutMs, startTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
 import type { BackgroundSql, Query } from './background-sql.js';
 import { quoted } from './migrations.js';
@@ -14,11 +14,11 @@ import { PostgresOutboxRound, roundSettings } from './outbox-round.js';
 import { prepareOutboxSchema } from './outbox-schema-check.js';
 import { statsColumns, toStats } from './outbox-stats.js';
 import { isDelayed, isOpen, upgradeStatement } from './outbox-tables.js';
+import { eventArrays, eventValues, toEventArrays, toEventRow } from './outbox-writes.js';
 import { findPipeline } from './pipelining.js';
 import type { PostgresEventStoreOptions } from './postgres-event-store.options.js';
 import { getCells } from './rows.js';
 import { nameStatement } from './statement-names.js';
-import { eventArrays, eventValues, toEventArrays, toEventRow } from './outbox-writes.js';
 
 /** The outbox of one service in a `PostgresEventStore`. */
 export class PostgresOutbox<Tx> implements OutboxStore<Tx> {

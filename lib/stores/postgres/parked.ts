@@ -5,8 +5,8 @@ import type {
   ParkedGap,
   ParkedQuery,
   ParkedStream,
-} from '../../core/event-store.js';
-import { scanTimeoutMs } from '../../core/store-timeout.js';
+} from '../../core/store/event-store.js';
+import { scanTimeoutMs } from '../../core/store/store-timeout.js';
 import type { SqlRow } from './adapters/adapter.js';
 import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toPlaceholders, toStream } from './rows.js';
 import type { StoreSql } from './store-sql.js';

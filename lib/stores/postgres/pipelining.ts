@@ -1,9 +1,9 @@
-import type { NewOutboxEvent } from '../../core/outbox-store.js';
+import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
 import { toDatabaseError } from './database-error.js';
-import { getStatementText, withScopedClient } from './scoped-client.js';
-import type { Statement } from './undo-log.js';
 import { toEventRow, toWriteStatement } from './outbox-writes.js';
 import type { DeferredEvents } from './outbox-writes.js';
+import { getStatementText, withScopedClient } from './scoped-client.js';
+import type { Statement } from './undo-log.js';
 
 /**
  * A transaction on a pg client with the option `pipeline`. It saves the round trips of BEGIN and of the outbox.

@@ -56,7 +56,7 @@ export function wrapPgPool(candidate: unknown): ConnectionPool | undefined {
     connect: async (signal) => {
       const newest = pool._clients?.at(-1);
       const connecting = pool.connect();
-      // By default pg waits forever for a silent server, and the attempt occupies a slot of the pool.
+      // By default pg waits forever for a silent server, and the attempt counts against the pool's size.
       const created = pool._clients?.at(-1) === newest ? undefined : pool._clients?.at(-1);
       const endAttempt = (): void => created?.connection?.stream?.destroy();
       signal.addEventListener('abort', endAttempt);

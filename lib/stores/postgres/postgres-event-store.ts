@@ -1,5 +1,7 @@
 import { StoreReadOnlyError } from '../../core/errors/stores-and-tools.js';
-import { StanEventStore } from '../../core/event-store.js';
+import { getDefaults, readOptionGroup } from '../../core/options/read-options.js';
+import { CommitListeners } from '../../core/outbox/commit-listeners.js';
+import { StanEventStore } from '../../core/store/event-store.js';
 import type {
   Advance,
   EntityVersion,
@@ -10,13 +12,11 @@ import type {
   ParkedQuery,
   TransactionLimit,
   VersionedEntity,
-} from '../../core/event-store.js';
-import { InboxRetention } from '../../core/inbox/retention.js';
-import { getDefaults, readOptionGroup } from '../../core/options/rules.js';
-import type { OutboxStore } from '../../core/outbox-store.js';
-import type { StoreAdmin } from '../../core/store-admin.js';
-import { CommitListeners } from '../../core/outbox/commit-listeners.js';
-import { startTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+} from '../../core/store/event-store.js';
+import type { OutboxStore } from '../../core/store/outbox-store.js';
+import { InboxRetention } from '../../core/store/retention.js';
+import type { StoreAdmin } from '../../core/store/store-admin.js';
+import { startTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { StanSql } from './adapters/adapter.js';
 import { isConflict } from './database-error.js';
 import type { ReadRows } from './event-records.js';

@@ -1,4 +1,4 @@
-import type { EntityVersion, ParkedEvent, ParkedGap, ParkedStream } from '../../core/event-store.js';
+import type { EntityVersion, ParkedEvent, ParkedGap, ParkedStream } from '../../core/store/event-store.js';
 import type { SqlRow } from './adapters/adapter.js';
 import { DatabaseError } from './database-error.js';
 

@@ -1,6 +1,6 @@
 import { runsSuffix } from '../../core/options/service.js';
-import { recordKinds } from '../../core/service-records.js';
-import type { ServiceRecords, ServiceSelector } from '../../core/service-records.js';
+import { recordKinds } from '../../core/store/service-records.js';
+import type { ServiceRecords, ServiceSelector } from '../../core/store/service-records.js';
 import type { SqlRow } from './adapters/adapter.js';
 import { quoted } from './migrations.js';
 import { toTextList } from './rows.js';

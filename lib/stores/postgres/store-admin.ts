@@ -1,5 +1,5 @@
-import type { StanEventStore } from '../../core/event-store.js';
-import type { ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store-admin.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
+import type { ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store/store-admin.js';
 import { readEventRecords } from './event-records.js';
 import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 
-import { pollTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store-timeout.js';
+import { pollTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
 import { BackgroundSql } from './background-sql.js';
 import type { Query } from './background-sql.js';

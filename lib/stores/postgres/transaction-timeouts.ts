@@ -1,5 +1,5 @@
 import { TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
-import type { TransactionLimit } from '../../core/event-store.js';
+import type { TransactionLimit } from '../../core/store/event-store.js';
 import type { StanSql } from './adapters/adapter.js';
 import { toDatabaseError } from './database-error.js';
 import { getCells } from './rows.js';

@@ -1,4 +1,4 @@
-import type { Advance, EntityVersion, VersionedEntity } from '../../core/event-store.js';
+import type { Advance, EntityVersion, VersionedEntity } from '../../core/store/event-store.js';
 import { migrationLock } from './migrations.js';
 import { getCells } from './rows.js';
 import { nameStatement } from './statement-names.js';

@@ -1,6 +1,5 @@
 import type { Attributes, Counter, Histogram, MeterProvider } from '@opentelemetry/api';
 
-import { systemClock } from '../../core/clock.js';
 import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publish.js';
 import type {
   HandleAbout,
@@ -9,6 +8,7 @@ import type {
   RequestAttributes,
   StanTelemetry,
 } from '../../core/options/server-and-client.js';
+import { systemClock } from '../../core/util/clock.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 import { onSettled } from './event-tracing.js';

@@ -1,5 +1,5 @@
+import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { StanTelemetry } from '../../core/options/server-and-client.js';
-import { assertObjectIfSet } from '../../core/options/rules.js';
 import { EventMetrics } from './event-metrics.js';
 import { EventTracing } from './event-tracing.js';
 import type { OpenTelemetryOptions } from './event-tracing.js';

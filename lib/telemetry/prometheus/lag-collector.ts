@@ -1,7 +1,7 @@
 import type { Counter } from 'prom-client';
-import type { SubscriptionLag } from '../../monitoring/index.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import type { HandlerLoad } from '../../nest/subscriptions/handler-subscription.js';
+import type { SubscriptionLag } from '../../stan-monitoring/index.js';
 import type { MetricSet } from './metric-set.js';
 import type { StanMetricsLag } from './stan-metrics-options.js';
 

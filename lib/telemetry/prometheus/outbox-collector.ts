@@ -1,4 +1,4 @@
-import { isDoneWithin } from '../../core/clock.js';
+import { isDoneWithin } from '../../core/util/clock.js';
 import type { StanOutbox } from '../../nest/stan-outbox.js';
 import type { MetricSet } from './metric-set.js';
 

@@ -1,9 +1,9 @@
 import type { Registry } from 'prom-client';
 
-import type { StanLag } from '../../monitoring/index.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import type { StanOutbox } from '../../nest/stan-outbox.js';
+import type { StanLag } from '../../stan-monitoring/index.js';
 
 /**
  * Fetches the lag at each scrape: a `StanLag`.

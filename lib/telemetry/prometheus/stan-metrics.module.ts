@@ -1,12 +1,12 @@
 import { Inject, Module } from '@nestjs/common';
 import type { DynamicModule, FactoryProvider, OnApplicationShutdown } from '@nestjs/common';
 
-import { assertObjectIfSet } from '../../core/options/rules.js';
-import { MissingLag, StanLag } from '../../monitoring/index.js';
+import { assertObjectIfSet } from '../../core/options/read-options.js';
 import { ClientStan } from '../../nest/client-stan.js';
 import { hasStatus } from '../../nest/client/mock-client.js';
 import { ServerStan } from '../../nest/server-stan.js';
 import { StanOutbox } from '../../nest/stan-outbox.js';
+import { MissingLag, StanLag } from '../../stan-monitoring/index.js';
 import { StanMetrics } from './stan-metrics.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
 

@@ -1,13 +1,13 @@
 import { register } from 'prom-client';
 
 import type { DeliveryEvent, DeliverySkippedEvent, HandlerErrorEvent } from '../../core/delivery/delivery-event.js';
-import type { EventsLostEvent } from '../../core/delivery/lost-events.js';
-import type { EventParkedEvent } from '../../core/inbox/gated-handler.js';
-import type { ParkedStream } from '../../core/event-store.js';
-import { InvalidOptionError } from '../../core/errors/options.js';
-import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
 import type { StanStatus } from '../../core/driver/driver.js';
-import { assertObjectIfSet } from '../../core/options/rules.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
+import type { EventParkedEvent } from '../../core/exactly-once/gated-handler.js';
+import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
+import { assertObjectIfSet } from '../../core/options/read-options.js';
+import type { EventsLostEvent } from '../../core/reports/lost-events.js';
+import type { ParkedStream } from '../../core/store/event-store.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';

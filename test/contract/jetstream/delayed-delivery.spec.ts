@@ -6,7 +6,7 @@ import { connect, headers } from '@nats-io/transport-node';
 import { durableQueue, StanHealthIndicator } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
-import { systemClock } from '../../../lib/core/clock.js';
+import { systemClock } from '../../../lib/core/util/clock.js';
 import { driverFactoryKey } from '../../../lib/core/options/connection.js';
 import { auditIntervalMs } from '../../../lib/drivers/jetstream/delayed/delivery-audit.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';

@@ -3,7 +3,7 @@ import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { expect, it } from 'vitest';
 import { MetricsPage } from '../../../lib/cli/exporter/metrics-page.js';
-import type { ChannelInfo } from '../../../lib/core/channel-info.js';
+import type { ChannelInfo } from '../../../lib/core/reports/channel-info.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';

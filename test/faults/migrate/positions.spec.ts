@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';
-import { inParallel } from '../../../lib/core/in-parallel.js';
+import { inParallel } from '../../../lib/core/util/in-parallel.js';
 import type { Driver } from '../../../lib/core/driver/driver.js';
 import type { Endpoints } from '../../../lib/migrate/endpoints/endpoints.js';
 import { fresh } from '../../support/fresh.js';

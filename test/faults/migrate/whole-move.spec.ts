@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { pauseFor, systemClock } from '../../../lib/core/clock.js';
+import { pauseFor, systemClock } from '../../../lib/core/util/clock.js';
 import { finishMove } from '../../../lib/migrate/finish-move.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';

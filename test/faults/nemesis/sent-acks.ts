@@ -1,6 +1,6 @@
 // Observes acks in the bytes written to the socket, independently of the library's own bookkeeping.
 import { Socket } from 'node:net';
-import { discoverySubject } from '../../../lib/core/group-members.js';
+import { discoverySubject } from '../../../lib/core/instances/group-members.js';
 import type { Check } from './checker.js';
 import { Epochs } from './epochs.js';
 import type { AckRecord, HistoryRecord, ProcessName, SubscriptionName } from './history.js';

@@ -8,7 +8,7 @@ import { EventView } from '../../../lib/admin/shared/event-view.js';
 import { DeadLetterAssembler, parseDeadLetterReference } from '../../../lib/core/dead-letters/dead-letter-parts.js';
 import type { DeadLetter } from '../../../lib/core/dead-letters/dead-letter.js';
 import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/dead-letters/dead-letter.js';
-import { newerPausesVersion, parsePauses } from '../../../lib/core/delivery/pauses.js';
+import { newerPausesVersion, parsePauses } from '../../../lib/core/instances/pauses.js';
 import { decodeHeaders } from '../../../lib/core/payload/headers.js';
 
 const read = (file: string) =>

@@ -1,7 +1,7 @@
 import { ClientStan } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { describe, expect, it } from 'vitest';
-import { systemClock } from '../../../lib/core/clock.js';
+import { systemClock } from '../../../lib/core/util/clock.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { LeakTracker } from '../../support/leak-tracker.js';
 import { eventually, latch } from '../../support/wait.js';
@@ -20,7 +20,7 @@ describe('LeakTracker', () => {
     const leaks = tracker.findLeaks();
     timer.cancel();
     expect(leaks).toEqual([
-      expect.stringMatching(/^a timer of 60000 ms, started by the first test\n.*lib\/core\/clock/),
+      expect.stringMatching(/^a timer of 60000 ms, started by the first test\n.*lib\/core\/util\/clock/),
     ]);
     expect(tracker.findLeaks()).toEqual([]);
   });

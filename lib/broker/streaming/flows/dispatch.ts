@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../../core/clock.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../clock/clock.js';
 import type { EventFeed } from '../../events/broker-events.js';
 import type { StanEncoder } from '../../protocol/encode.js';
@@ -7,8 +7,8 @@ import type { ClientRegistry } from '../state/client-registry.js';
 import type { QueueGroup } from '../state/queue-group.js';
 import type { Subscription } from '../state/subscription.js';
 import type { Traffic } from '../state/traffic.js';
-import type { Outlet } from './outlet.js';
 import { describeSubscription } from './describe-subscription.js';
+import type { Outlet } from './outlet.js';
 
 /**
  * Messages that expire within this window are redelivered together, so that the timer does not fire once per message.

@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../../core/clock.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock, ClockTimer } from '../../clock/clock.js';
 import type { ResolvedChannelLimits } from '../../options/channel-limits.js';
 import type { ChannelStore, MessageLog } from '../../store/store.js';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../core/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { NatsMessage, ClientParser, ClientProtocol } from './vendor-internals.js';
 import { betweenCommands } from './vendor-internals.js';
 

@@ -1,7 +1,7 @@
-import { queueMicrotask } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
-import { writeData } from '../../../core/encoded-data.js';
-import type { EncodedData } from '../../../core/encoded-data.js';
+import { queueMicrotask } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
+import { writeData } from '../../../core/util/encoded-data.js';
+import type { EncodedData } from '../../../core/util/encoded-data.js';
 import { JetStreamInboundMessages } from './inbound-messages.js';
 import type { InboundMessage, MessageReceiver } from './inbound-messages.js';
 import { readNative } from './vendor-internals.js';

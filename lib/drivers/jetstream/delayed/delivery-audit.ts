@@ -1,6 +1,6 @@
 import { SubscribeFailedError } from '../../../core/errors/connection.js';
 import { errorText } from '../../../core/errors/describe.js';
-import { PeriodicTask } from '../../../core/periodic-task.js';
+import { PeriodicTask } from '../../../core/util/periodic-task.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { isForbidden, JetStreamApiError } from '../jetstream-api.js';
 import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';

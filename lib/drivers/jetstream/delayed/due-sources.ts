@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 
-import { nsPerMs, pauseFor } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
 import { covers } from '../../../core/options/subject-patterns.js';
+import { nsPerMs, pauseFor } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import {
   configurationError,
   decodeHeaders,

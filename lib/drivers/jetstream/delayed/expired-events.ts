@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../../core/clock.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import type { ConsumerInfo, StreamInfo } from '../jetstream-api.js';
 
 /** A stream that drops by size stays just below its limit. */

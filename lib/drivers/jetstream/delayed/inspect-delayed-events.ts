@@ -1,5 +1,5 @@
-import { systemClock } from '../../../core/clock.js';
 import { covers } from '../../../core/options/subject-patterns.js';
+import { systemClock } from '../../../core/util/clock.js';
 import { isForbidden, JetStreamApiError } from '../jetstream-api.js';
 import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
 import { checkDelivery, toNoStreamError } from './check-delivery.js';

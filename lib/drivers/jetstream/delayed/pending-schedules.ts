@@ -1,8 +1,8 @@
 import pLimit from 'p-limit';
 
-import { pauseFor } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
 import { PublishRefusedError } from '../../../core/errors/publish.js';
+import { pauseFor } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import { configurationError, isForbidden, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi } from '../jetstream-api.js';
 import { getSchedule } from './schedule.js';

@@ -1,4 +1,4 @@
-import { nsPerMs } from '../../../core/clock.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import { configurationError, isAlreadyExists, JetStreamApiError } from '../jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';

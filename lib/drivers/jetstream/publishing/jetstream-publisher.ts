@@ -1,11 +1,11 @@
-import { queueMicrotask, systemClock } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
 import type { PublishAttemptDone, PublishSchedule, StreamRouter } from '../../../core/driver/driver.js';
-import type { EncodedData } from '../../../core/encoded-data.js';
 import type { StanError } from '../../../core/errors/base.js';
 import { NotConnectedError } from '../../../core/errors/connection.js';
 import { errorText } from '../../../core/errors/describe.js';
 import { PayloadTooLargeError, PublishRefusedError } from '../../../core/errors/publish.js';
+import { queueMicrotask, systemClock } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
+import type { EncodedData } from '../../../core/util/encoded-data.js';
 import { OpenAttempts } from '../../shared/open-attempts.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';

@@ -1,5 +1,5 @@
 import type { PublishAttemptDone } from '../../../core/driver/driver.js';
-import type { EncodedData } from '../../../core/encoded-data.js';
+import type { EncodedData } from '../../../core/util/encoded-data.js';
 import type { Replacement } from '../delayed/pending-schedules.js';
 import type { KnownStream } from '../stream-cache.js';
 

@@ -1,4 +1,4 @@
-import { afterAtMost, systemClock } from '../../../core/clock.js';
+import { afterAtMost, systemClock } from '../../../core/util/clock.js';
 import { isOlder } from '../connection/server-version.js';
 import { rawHeaders } from '../connection/vendor-internals.js';
 import type { NatsConnection, NatsMessage } from '../connection/vendor-internals.js';

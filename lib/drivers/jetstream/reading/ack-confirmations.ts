@@ -1,4 +1,4 @@
-import { backoffDelayMs } from '../../../core/backoff.js';
+import { backoffDelayMs } from '../../../core/util/backoff.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { NatsSubscription } from '../connection/vendor-internals.js';
 import { unlessMissing } from '../jetstream-api.js';

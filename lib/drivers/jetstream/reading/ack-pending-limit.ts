@@ -1,7 +1,7 @@
-import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
-import { describeStall, stalledForMs } from '../../../core/problems.js';
+import { describeStall, stalledForMs } from '../../../core/reports/problems.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { ConsumerInfo } from '../jetstream-api.js';

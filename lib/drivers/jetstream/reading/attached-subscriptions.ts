@@ -1,9 +1,9 @@
 import pLimit from 'p-limit';
 
-import { subscribeConcurrency } from '../../../core/in-parallel.js';
 import { StanError } from '../../../core/errors/base.js';
 import type { ResolvedConnectionOptions } from '../../../core/options/connection.js';
-import { PeriodicTask } from '../../../core/periodic-task.js';
+import { subscribeConcurrency } from '../../../core/util/in-parallel.js';
+import { PeriodicTask } from '../../../core/util/periodic-task.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { toSubscribeError } from '../connection/jetstream-connection.js';
 import type { JetStreamSubscription } from './jetstream-subscription.js';

@@ -1,14 +1,14 @@
-import { nsPerMs } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import { resumeCommand } from '../../../core/errors/shell-command.js';
+import { nsPerMs } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
-import type { NewStart } from './followed-stream.js';
+import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import { isGapFromTtl } from '../delayed/expired-events.js';
 import { getLastDelivered } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, StreamInfo } from '../jetstream-api.js';
-import { subscriptionProblem } from '../connection/jetstream-connection.js';
+import type { NewStart } from './followed-stream.js';
 
 interface ConsumerNoticesHost {
   readonly clientId: string;

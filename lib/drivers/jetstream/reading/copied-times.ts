@@ -1,5 +1,5 @@
-import { nsPerMs } from '../../../core/clock.js';
 import type { StartAt } from '../../../core/options/subscription.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import { decodeHeaders, unlessMissing } from '../jetstream-api.js';
 import type { EventSelector, JetStreamApi, StreamConfig } from '../jetstream-api.js';
 import { copiedToKey, stageKey } from '../jetstream-streams.js';

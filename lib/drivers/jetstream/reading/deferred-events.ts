@@ -1,5 +1,5 @@
-import type { Clock } from '../../../core/clock.js';
-import { maxTimerMs } from '../../../core/options/rules.js';
+import { maxTimerMs } from '../../../core/options/bounds.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { PinnedMessage } from './jetstream-message.js';
 
 /**

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 
 /**
@@ -12,7 +12,7 @@ export class DeliveryCredit {
   private held: JetStreamMessage[] = [];
   private openCount = 0;
   /** Those of the open messages that count towards `maxInFlight`. */
-  private slotCount = 0;
+  private usedCredit = 0;
   private requestedCount = 0;
   private expiredCount = 0;
   private cancelSweep: (() => void) | undefined;
@@ -21,7 +21,7 @@ export class DeliveryCredit {
     private readonly request: Pick<DriverSubscriptionRequest, 'maxInFlight' | 'demand'>,
     private readonly ackWaitMs: number,
     private readonly clock: Clock,
-    /** Called when an expired ack wait frees a slot. */
+    /** Called when an expired ack wait releases credit. */
     private readonly onRoom: () => void,
   ) {}
 
@@ -40,12 +40,12 @@ export class DeliveryCredit {
   }
 
   /**
-   * How many messages to request now. While a pull request is open, returns 0 until a quarter of the slots is free,
+   * How many messages to request now. While a pull request is open, returns 0 until a quarter of the credit is free,
    * since a request per ack would double the cost.
    */
   available(): number {
     const { request, requestedCount } = this;
-    const free = request.maxInFlight - this.slotCount - requestedCount;
+    const free = request.maxInFlight - this.usedCredit - requestedCount;
     if (free <= 0) return 0;
     const demand = Math.min(request.demand?.() ?? Infinity, request.maxInFlight);
     const room = Math.min(free, Math.max(demand - requestedCount, this.expiredCount));
@@ -70,7 +70,7 @@ export class DeliveryCredit {
   arrived(message: JetStreamMessage): void {
     if (this.requestedCount > 0) this.requestedCount -= 1;
     this.openCount += 1;
-    this.slotCount += 1;
+    this.usedCredit += 1;
     this.held.push(message);
     if (this.held.length > this.openCount * 2 + 64) this.held = this.held.filter(({ isOpen }) => isOpen);
     if (this.cancelSweep === undefined) this.watch(message);
@@ -79,12 +79,12 @@ export class DeliveryCredit {
   settled(message: JetStreamMessage): void {
     message.isOpen = false;
     this.openCount -= 1;
-    this.freeSlot(message);
+    this.releaseCredit(message);
   }
 
-  freeSlot(message: JetStreamMessage): void {
-    if (message.holdsSlot) this.slotCount -= 1;
-    message.holdsSlot = false;
+  releaseCredit(message: JetStreamMessage): void {
+    if (message.holdsCredit) this.usedCredit -= 1;
+    message.holdsCredit = false;
   }
 
   listUnacked(): JetStreamMessage[] {

@@ -1,22 +1,22 @@
-import { nsPerMs, pauseFor } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { StartAt } from '../../../core/options/subscription.js';
+import { nsPerMs, pauseFor } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
-import { getNextEvent, firstWhere, sourceHeader } from './copied-times.js';
-import type { AbsoluteStart, FoundEvent } from './copied-times.js';
-import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './moved-subject.js';
-import type { MovedSubject, MovedSubjectReader } from './moved-subject.js';
-import { getServerTimeMs, hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import { hasForeignSources } from '../delayed/schedule.js';
-import type { JetStreamMessage } from './jetstream-message.js';
+import { getServerTimeMs, hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
+import { getNextEvent, firstWhere, sourceHeader } from './copied-times.js';
+import type { AbsoluteStart, FoundEvent } from './copied-times.js';
+import type { JetStreamMessage } from './jetstream-message.js';
+import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './moved-subject.js';
+import type { MovedSubject, MovedSubjectReader } from './moved-subject.js';
+import type { StreamIndex } from './stream-index.js';
 import { StreamPosition } from './stream-position.js';
 import type { FollowOptions } from './stream-position.js';
-import type { StreamIndex } from './stream-index.js';
 
 export interface FollowedStreamHost {
   readonly api: JetStreamApi;

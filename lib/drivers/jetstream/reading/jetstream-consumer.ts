@@ -1,11 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
-import { nsPerMs } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
-import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import { pinnedClientPolicy } from './pinned-client.js';
-import { startInCopy } from './copied-times.js';
-import type { AbsoluteStart } from './copied-times.js';
+import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
+import { nsPerMs } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import {
   holds,
   isForbidden,
@@ -15,9 +12,12 @@ import {
   configurationError,
 } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
-import type { GroupPresence } from './group-presence.js';
 import { stageKey } from '../jetstream-streams.js';
+import { startInCopy } from './copied-times.js';
+import type { AbsoluteStart } from './copied-times.js';
 import { assertExternalConsumer } from './external-consumer.js';
+import type { GroupPresence } from './group-presence.js';
+import { pinnedClientPolicy } from './pinned-client.js';
 import {
   consumerMetadata,
   getDeliverySettings,

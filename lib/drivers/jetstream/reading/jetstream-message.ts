@@ -1,5 +1,5 @@
-import { nsPerMs } from '../../../core/clock.js';
 import type { DriverMessage } from '../../../core/driver/driver.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import { readText } from '../../shared/read-text.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { NatsMessage } from '../connection/vendor-internals.js';
@@ -17,7 +17,7 @@ export interface MessageOrigin {
   extend(message: JetStreamMessage): Promise<boolean>;
   /** Like `extend()`, but returns only whether it was sent. */
   sendInProgress(message: JetStreamMessage): boolean;
-  freeSlot(message: JetStreamMessage): void;
+  releaseCredit(message: JetStreamMessage): void;
   /** Holds a delivery and has it redelivered after `ms`; returns false if the subscription has ended. Never throws. */
   defer(message: PinnedMessage, ms: number): boolean;
   /** Whether this member is pinned, and the event may be pending on the server without being here. Never rejects. */
@@ -36,7 +36,7 @@ export class JetStreamMessage implements DriverMessage {
   /** True until it is settled or its ack wait has expired. */
   isOpen = true;
   /** Whether it counts towards `maxInFlight`. */
-  holdsSlot = true;
+  holdsCredit = true;
   /** The subscription's subject, or the event's own for a wildcard subscription. */
   subject: string;
   readonly sequence: number;
@@ -109,8 +109,8 @@ export class JetStreamMessage implements DriverMessage {
     return isSent;
   }
 
-  freeSlot(): void {
-    this.origin.freeSlot(this);
+  releaseCredit(): void {
+    this.origin.releaseCredit(this);
   }
 
   isWantedAgain(): boolean {

@@ -1,25 +1,25 @@
-import { isDoneWithin } from '../../../core/clock.js';
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import { CloseTimeoutError } from '../../../core/errors/connection.js';
 import type { StanError } from '../../../core/errors/base.js';
+import { CloseTimeoutError } from '../../../core/errors/connection.js';
+import { isDoneWithin } from '../../../core/util/clock.js';
+import { isIdleHeartbeat, toInboundMessage } from '../connection/inbound-messages.js';
+import type { InboundMessage } from '../connection/inbound-messages.js';
+import { subscriptionProblem } from '../connection/jetstream-connection.js';
+import type { NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
+import { getServerTimeMs, hasEvents, isMissingEvent, JetStreamApiError } from '../jetstream-api.js';
+import type { ConsumerInfo, StreamConfig } from '../jetstream-api.js';
+import type { ConsumerIdentity } from '../jetstream-options.js';
+import type { JetStreamStreams } from '../jetstream-streams.js';
 import { AckConfirmations } from './ack-confirmations.js';
 import { AckPendingLimit } from './ack-pending-limit.js';
-import type { AbsoluteStart } from './copied-times.js';
-import { PinnedClient, priorityGroup } from './pinned-client.js';
 import { ConsumerNotices } from './consumer-notices.js';
+import type { AbsoluteStart } from './copied-times.js';
 import { DeliveryFilter } from './delivery-filter.js';
-import { PullRequests, heartbeatMs } from './pull-requests.js';
-import type { RequestHost } from './pull-requests.js';
 import { findPredecessor } from './find-predecessor.js';
 import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
-import { IdleChecks } from './idle-checks.js';
 import type { GroupPresence } from './group-presence.js';
-import { isIdleHeartbeat, toInboundMessage } from '../connection/inbound-messages.js';
-import type { InboundMessage } from '../connection/inbound-messages.js';
-import { getServerTimeMs, hasEvents, isMissingEvent, JetStreamApiError } from '../jetstream-api.js';
-import type { ConsumerInfo, StreamConfig } from '../jetstream-api.js';
-import { subscriptionProblem } from '../connection/jetstream-connection.js';
+import { IdleChecks } from './idle-checks.js';
 import { openConsumer, assertPinningSupported, keepPendingEventsDeferred } from './jetstream-consumer.js';
 import {
   AckSubject,
@@ -30,11 +30,11 @@ import {
   PinnedMessage,
 } from './jetstream-message.js';
 import type { MessageOrigin } from './jetstream-message.js';
-import type { JetStreamStreams } from '../jetstream-streams.js';
+import { PinnedClient, priorityGroup } from './pinned-client.js';
+import { PullRequests, heartbeatMs } from './pull-requests.js';
+import type { RequestHost } from './pull-requests.js';
 import { toConsumerName } from './service-consumer.js';
-import type { ConsumerIdentity } from '../jetstream-options.js';
 import type { StreamIndex } from './stream-index.js';
-import type { NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
 
 export interface SubscriptionHost extends RequestHost {
   readonly streams: JetStreamStreams;
@@ -368,8 +368,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     return !this.isDraining && this.host.isReady() && this.send(reply, inProgressText);
   }
 
-  freeSlot(message: JetStreamMessage): void {
-    this.requests.freeSlot(message);
+  releaseCredit(message: JetStreamMessage): void {
+    this.requests.releaseCredit(message);
   }
 
   pull(): void {

@@ -1,10 +1,10 @@
-import { nsPerMs, pauseFor, realTimeOf } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
-import type { PullRequests } from './pull-requests.js';
+import { nsPerMs, pauseFor, realTimeOf } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
-import type { PinnedMessage } from './jetstream-message.js';
 import { DeferredEvents } from './deferred-events.js';
+import type { PinnedMessage } from './jetstream-message.js';
+import type { PullRequests } from './pull-requests.js';
 
 type PinState = Pick<ConsumerInfo, 'ack_floor' | 'num_ack_pending' | 'priority_groups'>;
 

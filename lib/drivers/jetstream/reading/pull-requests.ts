@@ -1,18 +1,18 @@
-import { nsPerMs } from '../../../core/clock.js';
-import { backoffDelayMs } from '../../../core/backoff.js';
-import { systemClock } from '../../../core/clock.js';
-import type { Clock } from '../../../core/clock.js';
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import { isSingleSlotMember } from '../../../core/options/single-slot.js';
+import { isOneAtATimeMember } from '../../../core/options/shared-group.js';
+import { backoffDelayMs } from '../../../core/util/backoff.js';
+import { nsPerMs } from '../../../core/util/clock.js';
+import { systemClock } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { classifyPullStatus } from '../connection/api-errors.js';
 import { bytesPerRequest } from '../connection/bytes-per-request.js';
-import { DeliveryCredit } from './delivery-credit.js';
-import type { ConsumerConfig, JetStreamApi } from '../jetstream-api.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import type { JetStreamMessage } from './jetstream-message.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../connection/vendor-internals.js';
+import type { ConsumerConfig, JetStreamApi } from '../jetstream-api.js';
+import { DeliveryCredit } from './delivery-credit.js';
+import type { JetStreamMessage } from './jetstream-message.js';
 
 export interface RequestHost {
   readonly api: JetStreamApi;
@@ -68,7 +68,7 @@ interface PullPolicy {
   readonly id?: string | undefined;
 }
 
-/** Sends pull requests for as many events as there are free slots, and monitors the server's heartbeats. */
+/** Sends pull requests for as many events as there is credit for, and monitors the server's heartbeats. */
 export class PullRequests {
   private readonly credit: DeliveryCredit;
   private target: { readonly stream: string; readonly consumer: string } | undefined;
@@ -98,9 +98,9 @@ export class PullRequests {
     private readonly listener: PullListener,
   ) {
     // A test's virtual clock is never late, and a test expects the redelivery after exactly one ack wait.
-    const needsMargin = isSingleSlotMember(request) && host.clock === systemClock;
-    const slotTimeoutMs = request.ackWaitMs + (needsMargin ? redeliveryMarginMs : 0);
-    this.credit = new DeliveryCredit(request, slotTimeoutMs, host.clock, () => this.pull());
+    const needsMargin = isOneAtATimeMember(request) && host.clock === systemClock;
+    const creditTimeoutMs = request.ackWaitMs + (needsMargin ? redeliveryMarginMs : 0);
+    this.credit = new DeliveryCredit(request, creditTimeoutMs, host.clock, () => this.pull());
   }
 
   isOpen(): boolean {
@@ -177,8 +177,8 @@ export class PullRequests {
     this.pull();
   }
 
-  freeSlot(message: JetStreamMessage): void {
-    this.credit.freeSlot(message);
+  releaseCredit(message: JetStreamMessage): void {
+    this.credit.releaseCredit(message);
     this.pull();
   }
 

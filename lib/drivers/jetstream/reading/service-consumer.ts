@@ -1,7 +1,7 @@
-import { nsPerMs } from '../../../core/clock.js';
+import { nsPerMs } from '../../../core/util/clock.js';
+import { escapeName } from '../escape-name.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 import type { ConsumerIdentity } from '../jetstream-options.js';
-import { escapeName } from '../escape-name.js';
 
 export type ConsumerLimits = Pick<ConsumerConfig, 'ack_wait' | 'max_ack_pending'>;
 

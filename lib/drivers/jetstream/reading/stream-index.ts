@@ -1,5 +1,5 @@
-import type { Clock } from '../../../core/clock.js';
 import { covers, isPattern } from '../../../core/options/subject-patterns.js';
+import type { Clock } from '../../../core/util/clock.js';
 import { isForbidden, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi } from '../jetstream-api.js';
 

@@ -1,8 +1,8 @@
-import { nsPerMs } from '../../../core/clock.js';
+import { nsPerMs } from '../../../core/util/clock.js';
 import { isForbidden, isMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, EventSelector, JetStreamApi, StreamInfo } from '../jetstream-api.js';
-import type { JetStreamMessage } from './jetstream-message.js';
 import { stageKey } from '../jetstream-streams.js';
+import type { JetStreamMessage } from './jetstream-message.js';
 import { consumerMetadata } from './service-consumer.js';
 
 /** Identifies an event. After a restore its sequence may belong to another event, but its time is unique. */

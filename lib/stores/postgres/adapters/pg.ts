@@ -1,5 +1,6 @@
 import { isUnfinished } from '../../../core/errors/delivery.js';
-import { Expect, readOptionGroup } from '../../../core/options/rules.js';
+import { readOptionGroup } from '../../../core/options/read-options.js';
+import { Expect } from '../../../core/options/rules.js';
 import { DatabaseError, failedTransaction } from '../database-error.js';
 import { begin, PipelinedTransaction } from '../pipelining.js';
 import { ignoreErrors } from '../pool-guards.js';

@@ -1,5 +1,5 @@
 import { isUnfinished, waitForHandler } from '../../../core/errors/delivery.js';
-import { withStoreTimeout } from '../../../core/store-timeout.js';
+import { withStoreTimeout } from '../../../core/store/store-timeout.js';
 import { isConnectionGone } from '../transaction-timeouts.js';
 import type { StanSql } from './adapter.js';
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { findDeadLetterChannels } from '../../../../lib/admin/dead-letters/find-dead-letter-channels.js';
-import type { ChannelInfo } from '../../../../lib/core/channel-info.js';
+import type { ChannelInfo } from '../../../../lib/core/reports/channel-info.js';
 
 it('finds dead-letter channels by their replay subscription, or by a requested name', () => {
   const names = ['deadlines', 'orders:failed', 'orders:failed.replay', 'old:dead', 'ticket:created'];

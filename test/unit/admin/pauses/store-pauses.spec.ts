@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { undone } from '../../../../lib/admin/pauses/store-pauses.js';
-import { encodePauses } from '../../../../lib/core/delivery/pauses.js';
+import { encodePauses } from '../../../../lib/core/instances/pauses.js';
 import { encodeHeaders } from '../../../../lib/core/payload/headers.js';
 
 const at = new Date(0).toISOString();

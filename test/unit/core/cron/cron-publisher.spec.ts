@@ -4,8 +4,8 @@ import { CronPublisher } from '../../../../lib/core/cron/cron-publisher.js';
 import { CronSchedule } from '../../../../lib/core/cron/cron-schedule.js';
 import { StoredSchedules } from '../../../../lib/core/cron/stored-schedules.js';
 import type { LastEvent, PublishAttemptDone } from '../../../../lib/core/driver/driver.js';
-import type { StanEventStore } from '../../../../lib/core/event-store.js';
-import { ProblemRegistry } from '../../../../lib/core/problems.js';
+import type { StanEventStore } from '../../../../lib/core/store/event-store.js';
+import { ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 

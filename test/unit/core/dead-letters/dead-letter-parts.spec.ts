@@ -9,7 +9,7 @@ import {
 import { DeadLetterPublisher } from '../../../../lib/core/dead-letters/dead-letter-publisher.js';
 import { createDeadLetter, encodeDeadLetter, parseDeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
-import { getDefaults } from '../../../../lib/core/options/rules.js';
+import { getDefaults } from '../../../../lib/core/options/read-options.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { EventTable } from '../../../../lib/core/delivery/event-table.js';
 import { delivered } from '../../../../lib/core/delivery/sources.js';
 import { DrainTimeoutError } from '../../../../lib/core/errors/connection.js';
-import { TransactionSlots } from '../../../../lib/core/inbox/transaction-slots.js';
+import { ConnectionLimit } from '../../../../lib/core/limits/connection-limit.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 import { LaterFailure, makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
 
@@ -152,7 +152,7 @@ it.each([new Error('timeout'), new LaterFailure(1)])(
 
 describe('events that wait for a database connection', () => {
   function createHandlers(maxTransactions = () => 1) {
-    const slots = new TransactionSlots({ maxTransactions });
+    const slots = new ConnectionLimit({ maxTransactions });
     return [new PipelineHarness(group, () => slots), new PipelineHarness(group, () => slots), slots] as const;
   }
 
@@ -194,7 +194,7 @@ it('briefly deferred events free their slots, and wait on the server once 16 win
   const harness = new PipelineHarness({ ...group, maxInFlight: 2, maxDeliveries: 2 });
   const [freed, naks]: number[][] = [[], []];
   for (let sequence = 1; sequence <= 33; sequence += 1) {
-    const features = { freeSlot: () => freed.push(sequence), retryAfter: (ms: number) => naks.push(ms) > 0 };
+    const features = { releaseCredit: () => freed.push(sequence), retryAfter: (ms: number) => naks.push(ms) > 0 };
     harness.pipeline.accept(Object.assign(makeMessage(sequence), features));
     await harness.lastRun().fail(new LaterFailure(1_000));
   }

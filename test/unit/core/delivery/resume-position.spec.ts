@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { HandledMemory } from '../../../../lib/core/delivery/settled-memory.js';
+import { HandledMemory } from '../../../../lib/core/delivery/handled-memory.js';
 import { ResumePosition } from '../../../../lib/core/delivery/resume-position.js';
 import { makeMessage } from '../../../support/pipeline-harness.js';
 

@@ -12,7 +12,7 @@ import {
 } from '../../../../lib/core/options/server-and-client.js';
 import { DeadLetterOptions, RetryOptions, StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { getOptionNames } from '../../../../lib/core/options/rules.js';
-import { StanMonitoringOptions } from '../../../../lib/monitoring/monitoring-options.js';
+import { StanMonitoringOptions } from '../../../../lib/stan-monitoring/monitoring-options.js';
 
 const folder = new URL('../../../../lib/core/options/', import.meta.url);
 
@@ -26,7 +26,7 @@ const dependent: Readonly<Record<string, string>> = {
 const groups: readonly [file: string, group: new () => object][] = [
   ['connection.ts', ReconnectOptions],
   ['connection.ts', StanConnectionOptions],
-  ['../../monitoring/monitoring-options.ts', StanMonitoringOptions],
+  ['../../stan-monitoring/monitoring-options.ts', StanMonitoringOptions],
   ['publish.ts', StanPublishOptions],
   ['server-and-client.ts', StanDrainOptions],
   ['server-and-client.ts', OwnServerOptions],

@@ -1,5 +1,5 @@
 import type { StanError } from '../../../../lib/core/errors/base.js';
-import { getDefaults } from '../../../../lib/core/options/rules.js';
+import { getDefaults } from '../../../../lib/core/options/read-options.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import type { ResolvedPublishOptions, PublishReceipt } from '../../../../lib/core/options/publish.js';
 import { PublishLedger } from '../../../../lib/core/publishing/publish-ledger.js';

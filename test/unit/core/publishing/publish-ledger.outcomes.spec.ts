@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { NotConnectedError, StanClosedError, SessionLostError } from '../../../../lib/core/errors/connection.js';
 import { PublishRefusedError, PayloadTooLargeError } from '../../../../lib/core/errors/publish.js';
 import { PublishEntry } from '../../../../lib/core/publishing/publish-queue.js';
-import { getDefaults } from '../../../../lib/core/options/rules.js';
+import { getDefaults } from '../../../../lib/core/options/read-options.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
 import { PublishLedger, publishOverheadBytes } from '../../../../lib/core/publishing/publish-ledger.js';
 import { nextTurn } from '../../../support/wait.js';

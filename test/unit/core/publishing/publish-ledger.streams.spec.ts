@@ -4,7 +4,7 @@ import type { PublishSchedule, StreamRoute } from '../../../../lib/core/driver/d
 import type { StanError } from '../../../../lib/core/errors/base.js';
 import { PublishRefusedError } from '../../../../lib/core/errors/publish.js';
 import { StanPublishOptions } from '../../../../lib/core/options/publish.js';
-import { getDefaults } from '../../../../lib/core/options/rules.js';
+import { getDefaults } from '../../../../lib/core/options/read-options.js';
 import { PublishLedger } from '../../../../lib/core/publishing/publish-ledger.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';

@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 
 import { describe, expect, it } from 'vitest';
 
-import type { EncodedData } from '../../../../lib/core/encoded-data.js';
+import type { EncodedData } from '../../../../lib/core/util/encoded-data.js';
 import { pubMsgBytes, PublishGuids, PublishEncoder } from '../../../../lib/drivers/stan/publish-message.js';
 import { sentBy } from './sent-by.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { subscribeConcurrency } from '../../../../lib/core/in-parallel.js';
+import { subscribeConcurrency } from '../../../../lib/core/util/in-parallel.js';
 
 import type { DriverEvent, DriverSubscription, DriverSubscriptionRequest } from '../../../../lib/core/driver/driver.js';
 import {

@@ -1,7 +1,7 @@
 import type { Channelz, Subscriptionz } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
 import { listDurables, lookUpDurable, assertStopped } from '../../../../lib/migrate/positions/stan-durable.js';
-import type { StanMonitoring } from '../../../../lib/monitoring/index.js';
+import type { StanMonitoring } from '../../../../lib/stan-monitoring/index.js';
 
 const row = (given: Partial<Subscriptionz>): Subscriptionz => ({
   ...{

@@ -2,7 +2,7 @@ import { Logger } from '@nestjs/common';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { parseDeadLetterRequests } from '../../../../lib/core/dead-letters/dead-letter-requests.js';
-import { encodePauses } from '../../../../lib/core/delivery/pauses.js';
+import { encodePauses } from '../../../../lib/core/instances/pauses.js';
 import { SubscribeFailedError } from '../../../../lib/core/errors/connection.js';
 import { ServerStan } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { Logger } from '@nestjs/common';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { encodePauses } from '../../../../lib/core/delivery/pauses.js';
+import { encodePauses } from '../../../../lib/core/instances/pauses.js';
 import { PublishRefusedError, RetryLaterException, ServerStan, StanHealthIndicator } from '../../../../lib/index.js';
 import type { StanContext, StanSubscriptionOptions } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { systemClock } from '../../../../../lib/core/clock.js';
+import { systemClock } from '../../../../../lib/core/util/clock.js';
 import { JetStreamInboundMessages } from '../../../../../lib/drivers/jetstream/connection/inbound-messages.js';
 import type { ClientParser, ClientProtocol } from '../../../../../lib/drivers/jetstream/connection/vendor-internals.js';
 

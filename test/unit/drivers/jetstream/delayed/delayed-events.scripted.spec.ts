@@ -1,7 +1,7 @@
 import { ClientStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
-import { systemClock } from '../../../../../lib/core/clock.js';
+import { systemClock } from '../../../../../lib/core/util/clock.js';
 import { driverFactoryKey } from '../../../../../lib/core/options/connection.js';
 import { cleanUpAfterTest } from '../../../../support/cleanup.js';
 import { ScriptedNats } from '../../../../support/scripted-nats.js';

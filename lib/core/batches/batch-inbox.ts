@@ -1,0 +1,106 @@
+import type { HandlerDelivery } from '../delivery/run.js';
+import { EventStoreError, isStoreUnavailable } from '../errors/stores-and-tools.js';
+import { inTransaction } from '../exactly-once/gated-handler.js';
+import type { Gates } from '../exactly-once/gates.js';
+import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import type { StanEventStore } from '../store/event-store.js';
+import { recordInboxIds } from './record-inbox-ids.js';
+
+/** The event store of one server, as its batches use it. */
+export class BatchInbox {
+  private preparing: Promise<void> | undefined;
+
+  /** @param onPrepared - starts pruning */
+  constructor(
+    private readonly store: StanEventStore,
+    private readonly health: Pick<Gates, 'recordWrite' | 'recordOutage'>,
+    private readonly onPrepared: () => void,
+  ) {}
+
+  /**
+   * Records the ids and calls `write` with the entries that are new, in one transaction. Never rejects.
+   * @returns undefined once it is committed
+   */
+  async write<Entry extends { readonly record: InboxRecord }>(
+    entries: readonly Entry[],
+    write: (newEntries: Entry[], tx: unknown) => Promise<void>,
+  ): Promise<BatchFailure | undefined> {
+    let hasOpened = false as boolean;
+    try {
+      await this.prepare();
+      await inTransaction(this.store, 'record a batch', async (tx, run) => {
+        hasOpened = true;
+        const newEntries = await this.record(tx, entries);
+        if (newEntries.length > 0) await run(() => write(newEntries, tx));
+      });
+      this.health.recordWrite();
+      return undefined;
+    } catch (error) {
+      if (!isStoreUnavailable(error)) return { error, isOutage: false };
+      // A store that is up may have rejected one of the ids, which must not hold up the other events.
+      const isOutage = !hasOpened || entries.length === 1 || !(await this.isWritable());
+      if (isOutage) for (const { record } of entries) this.health.recordOutage(error.message, record.target);
+      return { error, isOutage };
+    }
+  }
+
+  private prepare(): Promise<void> {
+    this.preparing ??= this.store.prepare().then(this.onPrepared, (cause: unknown) => {
+      this.preparing = undefined;
+      throw new EventStoreError('prepare its tables', { cause });
+    });
+    return this.preparing;
+  }
+
+  /** Handlers that share a batch have different consumers. */
+  private async record<Entry extends { readonly record: InboxRecord }>(
+    tx: unknown,
+    entries: readonly Entry[],
+  ): Promise<Entry[]> {
+    const idsByConsumer = new Map<string, Set<string>>();
+    for (const { record } of entries) {
+      const { consumer } = record.target;
+      idsByConsumer.set(consumer, (idsByConsumer.get(consumer) ?? new Set<string>()).add(record.id));
+    }
+    const newIds = new Map<string, Set<string>>();
+    // In a fixed order, like the ids, so that two instances do not deadlock.
+    for (const [consumer, ids] of [...idsByConsumer].sort(([a], [b]) => (a < b ? -1 : 1)))
+      newIds.set(consumer, new Set(await recordInboxIds(this.store, tx, consumer, ids)));
+    // Deleting the id makes a second entry with it a duplicate.
+    for (const { record } of entries)
+      record.isDuplicate = newIds.get(record.target.consumer)?.delete(record.id) !== true;
+    return entries.filter(({ record }) => !record.isDuplicate);
+  }
+
+  private async isWritable(): Promise<boolean> {
+    try {
+      await this.store.assertWritable?.();
+      return true;
+    } catch {
+      return false;
+    }
+  }
+}
+
+export interface BatchFailure {
+  readonly error: unknown;
+  /** The store is down, so smaller batches would fail too. */
+  readonly isOutage: boolean;
+}
+
+/** Where the ids of one handler's events are recorded. */
+export interface InboxTarget {
+  readonly inbox: BatchInbox;
+  readonly consumer: string;
+  /** The handler's options. */
+  readonly options: ResolvedSubscriptionOptions;
+}
+
+export interface InboxRecord {
+  readonly target: InboxTarget;
+  readonly id: string;
+  readonly message: HandlerDelivery['message'];
+  /** As of the latest attempt to write it. */
+  isDuplicate: boolean;
+  hasFailed: boolean;
+}

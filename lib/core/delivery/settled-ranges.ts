@@ -1,0 +1,97 @@
+/** A sequence of the channel and when the server stored it: together they always identify one message. */
+export interface KnownMessage {
+  readonly sequence: number;
+  readonly timestampNs: number;
+}
+
+/** Consecutive sequences, and the time stamps of the first and the last. */
+interface Range {
+  from: number;
+  to: number;
+  fromNs: number;
+  toNs: number;
+}
+
+/**
+ * The settled sequences of a channel as ranges: it takes memory per gap, not per sequence. Time stamps of a channel
+ * never go back while its server keeps its state, so a message belongs to a range only if both its sequence and its
+ * time stamp do.
+ */
+export class SettledRanges {
+  /** In order; they never touch. */
+  private readonly ranges: Range[] = [];
+
+  constructor(private readonly maxRanges: number) {}
+
+  add({ sequence, timestampNs }: KnownMessage): void {
+    const { ranges } = this;
+    const last = ranges.at(-1);
+    if (last !== undefined && sequence === last.to + 1) {
+      last.to = sequence;
+      last.toNs = timestampNs;
+      return;
+    }
+    const index = this.findIndex(sequence);
+    if ((ranges[index]?.from ?? Infinity) <= sequence) return;
+    this.insert(index, sequence, timestampNs);
+  }
+
+  has({ sequence, timestampNs }: KnownMessage): boolean {
+    const range = this.ranges[this.findIndex(sequence)];
+    return range !== undefined && range.from <= sequence && range.fromNs <= timestampNs && timestampNs <= range.toNs;
+  }
+
+  /**
+   * The last of the consecutive settled sequences that begin with `sequence`, and its time; undefined if `sequence` is
+   * not settled.
+   */
+  endOfRun(sequence: number): KnownMessage | undefined {
+    const range = this.ranges[this.findIndex(sequence)];
+    if (range === undefined || range.from > sequence) return undefined;
+    return { sequence: range.to, timestampNs: range.toNs };
+  }
+
+  clear(): void {
+    this.ranges.length = 0;
+  }
+
+  /** The first range that ends at the sequence or after it. */
+  private findIndex(sequence: number): number {
+    const { ranges } = this;
+    let low = 0;
+    let high = ranges.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((ranges[middle]?.to ?? 0) < sequence) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  private insert(index: number, sequence: number, timestampNs: number): void {
+    const { ranges } = this;
+    const before = ranges[index - 1];
+    const after = ranges[index];
+    const joinsBefore = before?.to === sequence - 1;
+    const joinsAfter = after?.from === sequence + 1;
+    if (joinsBefore && joinsAfter) {
+      before.to = after.to;
+      before.toNs = after.toNs;
+      ranges.splice(index, 1);
+    } else if (joinsBefore) {
+      before.to = sequence;
+      before.toNs = timestampNs;
+    } else if (joinsAfter) {
+      after.from = sequence;
+      after.fromNs = timestampNs;
+    } else {
+      ranges.splice(index, 0, { from: sequence, to: sequence, fromNs: timestampNs, toNs: timestampNs });
+      this.keepBound();
+    }
+  }
+
+  /** Forgetting a range is safe: its messages are requested again, and HandledMemory knows them. */
+  private keepBound(): void {
+    if (this.ranges.length > this.maxRanges) this.ranges.splice(-2, 1);
+  }
+}

@@ -1,0 +1,252 @@
+import type { DeadLetter } from '../dead-letters/dead-letter.js';
+import type { FailureClassifier } from '../delivery/classify-failure.js';
+import type { DeliveryEvent } from '../delivery/delivery-event.js';
+import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';
+import type { HandlerDelivery } from '../delivery/run.js';
+import type { Source } from '../delivery/sources.js';
+import type { DriverMessage } from '../driver/driver.js';
+import type { WaitingStream } from '../driver/waiting-stream.js';
+import { MissingEventIdError } from '../errors/delivery.js';
+import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
+import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-once.js';
+import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import { mergeHeaders } from '../payload/codec.js';
+import type { ProblemRegistry } from '../reports/problems.js';
+import type { EntityVersion, StanEventStore, VersionedEntity } from '../store/event-store.js';
+import { backoffDelayMs } from '../util/backoff.js';
+import { systemClock } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
+
+/** A handler with the option `version` or `inbox`, whose events take effect exactly once. */
+export interface GatedHandler {
+  readonly name: string;
+  /** The consumer name under which versions and ids are recorded. */
+  readonly service: string;
+  readonly subject: string;
+  readonly options: ResolvedSubscriptionOptions;
+  /** Takes a parked event; see `DeliveryPipeline`. */
+  readonly take: (message: DriverMessage, source: Source) => void;
+  /** Runs guards, interceptors, pipes and the handler to their end; rejects if one fails. */
+  readonly run: (data: unknown, delivery: HandlerDelivery, transaction: unknown) => Promise<void>;
+}
+
+/**
+ * Runs the handler unless the event is a duplicate or early. Resolves with `skipped` if it did not run; rejects if it
+ * failed.
+ */
+export type Gate = (data: unknown, delivery: HandlerDelivery) => Promise<'skipped' | undefined>;
+
+/** The dependencies shared by all gates of a server. */
+export interface GateSetup {
+  readonly store: StanEventStore;
+  readonly clientId: string;
+  readonly clock: Clock;
+  readonly problems: ProblemRegistry;
+  readonly classifier: FailureClassifier;
+  readonly emit: (event: DeliveryEvent | CountingEvent) => void;
+  readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
+  /** Undefined for a service without retry records. */
+  readonly findWaitingStream?: (service: string) => WaitingStream | undefined;
+}
+
+/** Identifies the event, the handler and the entity version. */
+interface VersionAttributes {
+  readonly subject: string;
+  /** The handler's subject, if it is a pattern. Unlike `subject`, it is safe to use as a metric label. */
+  readonly pattern?: string;
+  readonly sequence: number;
+  /** The handler's method. */
+  readonly handler: string;
+  readonly stream: string;
+  readonly key: string;
+  readonly version: number;
+}
+
+/**
+ * An event came before its predecessor: it was kept in the event store and acked.
+ * @publicApi
+ */
+export interface EventParkedEvent extends VersionAttributes {
+  readonly type: 'parked';
+}
+
+/**
+ * A parked event left the event store: it was applied after its predecessor (`counted`), or was `stale` by then.
+ * @publicApi
+ */
+export interface EventUnparkedEvent extends VersionAttributes {
+  readonly type: 'unparked';
+  readonly outcome: 'counted' | 'stale';
+}
+
+/**
+ * Events have waited for a missing version for longer than `version.gapWarnMs`. Emitted again at 2, 4, 8 … times that
+ * age.
+ * @publicApi
+ */
+export interface GapOpenEvent {
+  readonly type: 'gapOpen';
+  /** The service whose events wait. */
+  readonly consumer: string;
+  readonly stream: string;
+  readonly key: string;
+  /** The version that is missing. */
+  readonly expected: number;
+  /** Events that wait for it. */
+  readonly parked: number;
+  /** When the first of them was parked. */
+  readonly since: Date;
+}
+
+/**
+ * Events about parking and version gaps.
+ * @publicApi
+ */
+export type CountingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
+
+/** After this many attempts, a transaction conflict counts as a failure of the store. */
+const maxConflictAttempts = 6;
+
+/** Full jitter, so that conflicting transactions do not restart together. */
+const conflictBackoff = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
+
+/**
+ * The body of a transaction. It calls the handler through `run`, so that handler errors can be distinguished from store
+ * errors.
+ */
+export type TransactionWork<T> = (tx: unknown, run: (handler: () => Promise<void>) => Promise<void>) => Promise<T>;
+
+/**
+ * Runs a transaction of the store, and repeats it after a conflict with another one. Rejects with exactly what the
+ * handler has thrown, or with an `EventStoreError`.
+ */
+export async function inTransaction<T>(
+  store: StanEventStore,
+  action: string,
+  work: TransactionWork<T>,
+  clock: Pick<Clock, 'after'> = systemClock,
+): Promise<T> {
+  for (let runs = 1; ; runs += 1) {
+    let failure: { readonly error: unknown } | undefined;
+    let hasBegun = false as boolean;
+    const attempt = (tx: unknown): Promise<T> => {
+      // The store may retry the callback itself, so reset the state of the previous attempt.
+      failure = undefined;
+      hasBegun = false;
+      return work(tx, async (handler) => {
+        hasBegun = true;
+        try {
+          await handler();
+        } catch (error) {
+          failure = { error };
+          throw error;
+        }
+      });
+    };
+    try {
+      return await store.transaction(attempt);
+    } catch (error) {
+      const isConflict = store.isConflict(error) || (failure !== undefined && store.isConflict(failure.error));
+      if (isConflict && runs < maxConflictAttempts) {
+        await conflictPause(runs, clock);
+        continue;
+      }
+      if (hasBegun && isTransactionError(error)) throw error;
+      // Throw the original error, which the store's adapter may have wrapped.
+      if (failure !== undefined) throw failure.error;
+      throw new EventStoreError(action, { cause: error }, hasBegun);
+    }
+  }
+}
+
+function conflictPause(runs: number, clock: Pick<Clock, 'after'>): Promise<void> {
+  const pauseMs = backoffDelayMs(conflictBackoff, runs);
+  return new Promise((resolve) => void clock.after(pauseMs, resolve));
+}
+
+type Message = HandlerDelivery['message'];
+
+/**
+ * Extracts the entity key and version from an event.
+ * @throws UnusableKeyError (STAN_UNUSABLE_KEY)
+ */
+export function getEntity(
+  options: ResolvedVersionOptions,
+  consumer: string,
+  data: unknown,
+  message: Message,
+): VersionedEntity {
+  const { stream, first, mode, unknownKey } = options;
+  const key = callWithPayload(options.key, data, message, { option: 'version.key', expected: keyExpected });
+  if (!isKey(key)) throw unusableKey(message, { option: 'version.key', expected: keyExpected }, key);
+  const rule = { option: 'version.version', expected: `a safe integer from ${first}` };
+  const version = callWithPayload(options.version, data, message, rule);
+  if (!Number.isSafeInteger(version) || (version as number) < first) throw unusableKey(message, rule, version);
+  return { consumer, stream, key, version: version as number, first, mode, unknownKey };
+}
+
+/**
+ * The id under which an event is recorded.
+ * @throws MissingEventIdError (STAN_MISSING_EVENT_ID), UnusableKeyError (STAN_UNUSABLE_KEY)
+ */
+export function getMessageId({ id }: InboxOptions, data: unknown, { message, headers }: HandlerDelivery): string {
+  const { subject, sequence } = message;
+  if (id === 'delivery') return getDeliveryId(message);
+  if (id !== 'header') {
+    const rule = { option: 'inbox.id', expected: keyExpected };
+    const given = callWithPayload(id, data, message, rule);
+    if (!isKey(given)) throw unusableKey(message, rule, given);
+    return given;
+  }
+  const header = mergeHeaders(message.headerText, headers).get('id');
+  if (header === undefined) throw new MissingEventIdError(subject, sequence);
+  if (!isKey(header)) throw unusableKey(message, { option: 'the header id', expected: keyExpected }, header);
+  return header;
+}
+
+/** Identifies a stored message. It includes the timestamp, because a server that lost its store reuses sequences. */
+export function getDeliveryId({
+  subject,
+  sequence,
+  timestampNs,
+}: Pick<DriverMessage, 'subject' | 'sequence' | 'timestampNs'>): string {
+  return `${subject}/${sequence}@${String(BigInt(Math.round(timestampNs)))}`;
+}
+
+/** Early events that wait in this process for their predecessor. They hold no database connection. */
+export class EarlyEvents {
+  private readonly waiting = new Map<string, Set<() => void>>();
+
+  constructor(private readonly clock: Pick<Clock, 'after'>) {}
+
+  /**
+   * Resolves when this process applies a version of the entity, or after `ms`, since another process may have applied
+   * it.
+   */
+  async untilApplied(entity: EntityVersion, ms: number): Promise<void> {
+    const key = toEntityKey(entity);
+    let wake: () => void = () => undefined;
+    const woken = new Promise<void>((resolve) => (wake = resolve));
+    const waiters = this.waiting.get(key) ?? new Set();
+    this.waiting.set(key, waiters.add(wake));
+    const cancel = this.clock.after(ms, wake);
+    await woken;
+    cancel();
+    waiters.delete(wake);
+    if (waiters.size === 0 && this.waiting.get(key) === waiters) this.waiting.delete(key);
+  }
+
+  applied(entity: EntityVersion): void {
+    if (this.waiting.size === 0) return;
+    for (const wake of this.waiting.get(toEntityKey(entity)) ?? []) wake();
+  }
+
+  /** Ends all waits on shutdown. */
+  wakeAll(): void {
+    for (const waiters of this.waiting.values()) for (const wake of waiters) wake();
+  }
+}
+
+export function toEntityKey({ consumer, stream, key }: EntityVersion): string {
+  return JSON.stringify([consumer, stream, key]);
+}

@@ -1,0 +1,162 @@
+import { isUnfinished, withRunningHandler } from '../errors/delivery.js';
+import { isStoreUnavailable } from '../errors/stores-and-tools.js';
+import { ConnectionLimit } from '../limits/connection-limit.js';
+import type { ParkedStream } from '../store/event-store.js';
+import type { GatedHandler, GateSetup, Gate } from './gated-handler.js';
+import { EarlyEvents } from './gated-handler.js';
+import { InboxGate } from './inbox-gate.js';
+import { ParkedEvents } from './parked-events.js';
+import { ParkedSweeper } from './parked-sweeper.js';
+import { RunCount } from './run-count.js';
+import { VersionGate } from './version-gate.js';
+
+/** The gates of one server's handlers, from `start()` to `stop()`. */
+export class Gates {
+  /** The limit for the pipelines of these handlers. */
+  readonly connections: ConnectionLimit;
+  private readonly early: EarlyEvents;
+  private readonly parked: ParkedEvents;
+  private readonly sweeper: ParkedSweeper;
+  private readonly gates = new Map<GatedHandler, VersionGate>();
+
+  constructor(
+    private readonly setup: GateSetup,
+    handlers: readonly GatedHandler[],
+    onStoreFailure: (error: unknown) => void,
+  ) {
+    this.connections = new ConnectionLimit(setup.store);
+    this.early = new EarlyEvents(setup.clock);
+    this.parked = new ParkedEvents(setup, handlers, onStoreFailure);
+    this.sweeper = new ParkedSweeper(setup, this.parked, collectGapWarnMs(handlers), onStoreFailure);
+    setup.problems.watch(() => this.findProblem());
+    for (const handler of handlers) {
+      const { version } = handler.options;
+      if (version === undefined) continue;
+      this.gates.set(handler, new VersionGate(setup, this.withWaitTracking(handler), version, this.early, this.parked));
+    }
+  }
+
+  /** Gaps that stay open; see `ParkedSweeper`. */
+  get openGapCount(): number {
+    return this.sweeper.openGapCount;
+  }
+
+  /** An outage that an event ran into is reported by `recordOutage()`, and takes precedence. */
+  private findProblem(): string | undefined {
+    if (this.setup.problems.get(this) !== undefined) return undefined;
+    const reason = this.sweeper.problem;
+    return reason === undefined ? undefined : describeOutage(reason);
+  }
+
+  /**
+   * The parked events of handlers with the option `version`, by stream. Does not ask the store if there is no such
+   * handler.
+   */
+  async parkedByStream(): Promise<readonly ParkedStream[]> {
+    const consumers = [...new Set([...this.gates.keys()].map(({ service }) => service))];
+    return consumers.length === 0 ? [] : this.setup.store.parkedByStream(consumers);
+  }
+
+  /** The gate for a handler with the option `version` or `inbox`. */
+  createGate(handler: GatedHandler): Gate {
+    const gate = this.makeGate(handler);
+    const { maxDeliveries } = handler.options;
+    const runs = maxDeliveries === undefined ? undefined : new RunCount(this.setup, handler, maxDeliveries);
+    return async (data, delivery) => {
+      const { message, source } = delivery;
+      const isFirst = message.redeliveryCount === 0;
+      delivery.waitsFor = waitBeforeHandler;
+      // Redeliveries that arrive during a slow first run are not earlier runs.
+      if (isFirst && source.kind === 'delivered') delivery.setRunCount?.(0);
+      try {
+        if (runs !== undefined && !isFirst && source.kind === 'delivered')
+          delivery.setRunCount?.(await runs.begin(message));
+        const outcome = await gate(data, delivery);
+        this.recordWrite();
+        return outcome;
+      } catch (error) {
+        if (!isStoreUnavailable(error)) {
+          if (isFirst && source.kind === 'delivered' && !delivery.signal.aborted) void runs?.firstFailed(message);
+          throw error;
+        }
+        this.recordOutage(error.message, handler);
+        if (source.kind !== 'parked') throw error;
+        // The event stays parked, and the sweeper retries it every second.
+        this.parked.storeFailed(error);
+        return 'skipped';
+      }
+    };
+  }
+
+  /** Idempotent. */
+  start(): void {
+    this.sweeper.start();
+  }
+
+  /** Starts nothing new: early events are parked at once, and no further parked event runs. */
+  async stop(): Promise<void> {
+    for (const gate of this.gates.values()) gate.stop();
+    this.parked.stop();
+    this.early.wakeAll();
+    await this.sweeper.stop();
+  }
+
+  recordWrite(): void {
+    this.setup.problems.clear(this);
+    this.sweeper.hasWritten();
+  }
+
+  recordOutage(reason: string, { options }: Pick<GatedHandler, 'options'>): void {
+    // Expire the problem: another member may get the redelivery, and this one would never see the store recover.
+    this.setup.problems.report(this, describeOutage(reason), options.ackWaitMs * 2);
+  }
+
+  private withWaitTracking(handler: GatedHandler): GatedHandler {
+    const run: GatedHandler['run'] = async (data, delivery, transaction) => {
+      const { signal } = delivery;
+      signal.throwIfAborted();
+      delivery.waitsFor = undefined;
+      this.connections.serve();
+      try {
+        await new Promise<void>((resolve, reject) => {
+          const running = handler.run(data, delivery, transaction);
+          running.then(resolve, reject);
+          // For this error the adapters roll back, and make sure that the handler's later writes fail.
+          signal.addEventListener('abort', () => {
+            if (isUnfinished(signal.reason)) reject(withRunningHandler(signal.reason, running));
+          });
+        });
+      } finally {
+        delivery.waitsFor = 'the event store to end its transaction';
+      }
+    };
+    return { ...handler, run };
+  }
+
+  private makeGate(handler: GatedHandler): Gate {
+    const versions = this.gates.get(handler);
+    if (versions !== undefined) return (data, delivery) => versions.handle(data, delivery);
+    const { inbox } = handler.options;
+    if (inbox === undefined) throw new TypeError(`${handler.name} has neither version nor inbox`);
+    const gate = new InboxGate(this.setup, this.withWaitTracking(handler), inbox);
+    return (data, delivery) => gate.handle(data, delivery);
+  }
+}
+
+/** A hung instance keeps its transactions open, which locks the events that it was handling. */
+const waitBeforeHandler =
+  'the event store: a free connection, or a lock of a handler that hangs, which idle_in_transaction_session_timeout of ' +
+  'Postgres releases';
+
+function describeOutage(reason: string): string {
+  return `events are redelivered until the event store works: ${reason}`;
+}
+
+function collectGapWarnMs(handlers: readonly GatedHandler[]): Map<string, number> {
+  const found = new Map<string, number>();
+  for (const { service, options } of handlers) {
+    if (options.version === undefined) continue;
+    found.set(service, Math.min(found.get(service) ?? Infinity, options.version.gapWarnMs));
+  }
+  return found;
+}

@@ -1,0 +1,48 @@
+import type { HandlerDelivery } from '../delivery/run.js';
+import type { InboxOptions } from '../options/exactly-once.js';
+import type { GatedHandler, GateSetup } from './gated-handler.js';
+import { getMessageId, inTransaction } from './gated-handler.js';
+import { checkForRoundedKey } from './rounded-keys.js';
+
+/**
+ * Applies each event id exactly once, in any order. The id is recorded in the same transaction as the handler's writes.
+ */
+export class InboxGate {
+  private readonly consumer: string;
+
+  constructor(
+    private readonly setup: Pick<GateSetup, 'store' | 'emit'>,
+    private readonly handler: GatedHandler,
+    private readonly options: InboxOptions,
+  ) {
+    this.consumer = getInboxConsumer(handler, options);
+  }
+
+  /** Resolves when the event may be acked: it was applied, now or earlier. */
+  async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
+    const { store } = this.setup;
+    const id = getMessageId(this.options, data, delivery);
+    const isNew = await inTransaction(store, 'record an event', async (tx, run) => {
+      if (!(await store.recordInbox(tx, this.consumer, id, Date.now()))) return false;
+      await run(() => this.handler.run(data, delivery, tx));
+      return true;
+    });
+    if (isNew) return undefined;
+    const { id: derive } = this.options;
+    if (typeof derive === 'function') {
+      const rounded = checkForRoundedKey({ option: 'inbox.id', derive, key: id }, data, delivery.message);
+      if (rounded !== undefined) throw rounded;
+    }
+    const { subject, sequence, redeliveryCount } = delivery.message;
+    const attributes = { subject, sequence, handler: this.handler.name, deliveries: redeliveryCount + 1 };
+    this.setup.emit({ type: 'deliverySkipped', ...attributes, reason: 'duplicate' });
+    return 'skipped';
+  }
+}
+
+export function getInboxConsumer(
+  { service, subject }: Pick<GatedHandler, 'service' | 'subject'>,
+  { consumer }: InboxOptions,
+): string {
+  return consumer ?? `${service}/${subject}`;
+}

@@ -1,0 +1,214 @@
+import { randomUUID } from 'node:crypto';
+
+import type { Driver } from '../driver/driver.js';
+import { systemClock } from '../util/clock.js';
+import { discoverySubject } from './group-members.js';
+
+/*
+ * Neither broker reports which unacked events keep failing, so the commands ask the running instances. Query and replies
+ * are plain NATS messages on the discovery subject; releases that do not know them ignore them.
+ */
+
+/** An event that has failed in an instance and is awaiting redelivery, or whose handler hangs. */
+export interface FailingEvent {
+  readonly service: string;
+  readonly subject: string;
+  /** The handler's subject, if it is a pattern. */
+  readonly pattern?: string | undefined;
+  readonly sequence: number;
+  readonly deliveries: number;
+  readonly maxDeliveries?: number | undefined;
+  /** Whether the handler has the option `deadLetter`. */
+  readonly canDeadLetter: boolean;
+  /** The start of the last error. */
+  readonly error: string;
+  /** `Class.method`. Older releases send neither this nor the following fields. */
+  readonly handler?: string;
+  /** `hanging`: its handler has been running for three ack waits. */
+  readonly state?: 'failing' | 'hanging';
+  /** The time since its first failure in that instance, or since its handler started; omitted for a deferred event. */
+  readonly forMs?: number;
+  /** Whether the instance's health reports a stall because of it. */
+  readonly isStalled?: boolean;
+  /** Set if a hanging event is parked, and so already acked. */
+  readonly isParked?: true;
+  /** When its next delivery is due; negative if it is overdue. Omitted for a hanging event. */
+  readonly retryInMs?: number;
+  /** Set if a deferred event has a retry record, so that `retries` can end its wait. */
+  readonly hasRecord?: true;
+}
+
+/** A running instance. Older releases do not report it. */
+export interface RunningInstance {
+  /** The services of its handlers, paused ones included. */
+  readonly services: readonly string[];
+  /** The subject of its control channel. */
+  readonly control?: string | undefined;
+  /** The handlers with a schedule, a backoff or a rate limit. Read `timing` with `parseHandlerTiming()`. */
+  readonly timings?:
+    readonly { readonly service: string; readonly subject: string; readonly timing: unknown }[] | undefined;
+  /** Releases before 0.3.0 send neither this nor the following fields. */
+  readonly clientId?: string | undefined;
+  readonly handlers?: readonly ReportedHandler[] | undefined;
+  /** What its health reports, except pauses. */
+  readonly problems?: readonly ReportedProblem[] | undefined;
+}
+
+/** A subscription of an instance. The counts are events. */
+export interface ReportedHandler {
+  readonly service: string;
+  readonly subject: string;
+  readonly handler: string;
+  /** Subscribed, and not paused. */
+  readonly isReceiving: boolean;
+  /** False if it has failed to resume. */
+  readonly isPaused?: boolean;
+  /** Whether events that `perKey` has sent back may still be waiting on the server. */
+  readonly isOverflowing?: boolean;
+  readonly running: number;
+  readonly waiting: number;
+  readonly failing: number;
+}
+
+export interface ReportedProblem {
+  readonly text: string;
+  /** Set if `doctor` may also learn of the problem from the failing events, or from a database. */
+  readonly kind?: 'stall' | 'outbox' | 'gap';
+  /** The subscription, if the problem concerns only one. */
+  readonly service?: string | undefined;
+  readonly subject?: string | undefined;
+  /** The event that a stall names. */
+  readonly sequence?: number;
+}
+
+/**
+ * Selects events of one subject by sequence. A query without it selects all; that of an older release selects the events
+ * that are stalled, past their `maxDeliveries`, or have been failing for two minutes.
+ */
+interface EventFilter {
+  readonly subject: string;
+  readonly sequences: readonly number[];
+}
+
+/** An instance reports at most this many events per handler: hanging ones first, then the lowest sequences. */
+export const maxReportedPerHandler = 20;
+
+/** Several STAN clusters can share one NATS system, so a query names its own. Empty for JetStream. */
+export function getQueriedCluster({ driver, clusterId }: { driver?: unknown; clusterId: string }): string {
+  return driver === undefined ? clusterId : '';
+}
+
+type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
+
+/**
+ * Replies to queries for as long as the driver is connected.
+ * @param describe - returns undefined to send no reply
+ * @param list - the failing events of each handler
+ */
+export function serveFailingEvents(
+  driver: DiscoveryDriver,
+  cluster: string,
+  describe: () => RunningInstance | undefined,
+  list: () => readonly (readonly FailingEvent[])[],
+): void {
+  const send = driver.openDiscovery(discoverySubject, (data) => {
+    const { failingQuery: id, cluster: queried, filter, stalls, all } = parseObject(data);
+    if (typeof id !== 'string' || queried !== cluster) return;
+    const isSelected = all === true && filter === undefined ? () => true : toPredicate(filter, stalls === true);
+    let instance = describe();
+    if (instance === undefined) return;
+    let events = list().flatMap((ofHandler) =>
+      ofHandler
+        .filter(isSelected)
+        .sort((one, other) => urgency(other) - urgency(one) || one.sequence - other.sequence)
+        .slice(0, maxReportedPerHandler),
+    );
+    // The server disconnects a client that exceeds its maximum payload.
+    const maxBytes = driver.maxDataBytes(discoverySubject, 0) ?? 0;
+    const encode = (): Buffer => Buffer.from(JSON.stringify({ failingReply: id, events, instance }));
+    if (encode().length > maxBytes)
+      instance = { ...instance, handlers: undefined, problems: instance.problems?.slice(0, 1) };
+    while (events.length > 0 && encode().length > maxBytes) events = events.slice(0, Math.floor(events.length / 2));
+    const reply = encode();
+    if (reply.length <= maxBytes && (events.length > 0 || stalls === true)) send(reply);
+  });
+}
+
+/** Asks all running instances, and collects replies for a second. An event that several report is listed once. */
+export async function queryInstances(
+  driver: DiscoveryDriver,
+  cluster: string,
+  filter?: EventFilter,
+): Promise<{ events: FailingEvent[]; instances: readonly RunningInstance[] }> {
+  const id = randomUUID();
+  const found = new Map<string, FailingEvent>();
+  const instances: RunningInstance[] = [];
+  const send = driver.openDiscovery(discoverySubject, (data) => {
+    const { failingReply, events, instance } = parseObject(data);
+    if (failingReply !== id || !Array.isArray(events)) return;
+    if (isRunningInstance(instance)) instances.push(instance);
+    for (const event of events.filter(isFailingEvent)) {
+      const key = JSON.stringify([event.service, event.subject, event.pattern, event.sequence]);
+      const other = found.get(key);
+      if (other === undefined || (urgency(event) - urgency(other) || event.deliveries - other.deliveries) > 0)
+        found.set(key, event);
+    }
+  });
+  send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter, stalls: true, all: true })));
+  await new Promise<void>((resolve) => void systemClock.startTimer(replyTimeoutMs, resolve));
+  return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances };
+}
+
+const replyTimeoutMs = 1_000;
+
+/** An event that has been failing for this long is reported even if other events succeed. */
+export const longFailureMs = 120_000;
+
+function urgency({ state, isStalled, forMs }: FailingEvent): number {
+  if (state === 'hanging') return 3;
+  return isStalled === true ? 2 : Number(forMs !== undefined);
+}
+
+/** @param wantsStalls - false for the commands of older releases, which describe each event as past `maxDeliveries` */
+function toPredicate(filter: unknown, wantsStalls: boolean): (event: FailingEvent) => boolean {
+  const { subject, sequences } = (filter ?? {}) as Record<string, unknown>;
+  if (!Array.isArray(sequences))
+    return ({ deliveries, maxDeliveries = Infinity, isStalled, forMs = 0 }) =>
+      deliveries >= maxDeliveries || (wantsStalls && (isStalled === true || forMs >= longFailureMs));
+  const wanted = new Set<unknown>(sequences);
+  return (event) => event.subject === subject && wanted.has(event.sequence);
+}
+
+function parseObject(data: Uint8Array): Record<string, unknown> {
+  try {
+    return { ...(JSON.parse(Buffer.from(data).toString('utf8')) as object) };
+  } catch {
+    return {};
+  }
+}
+
+function isRunningInstance(value: unknown): value is RunningInstance {
+  const { services, control = '', clientId = '', timings = [], handlers = [], problems = [] } = toFields(value);
+  const isHandler = ({ service, subject, handler, running, waiting, failing }: Fields): boolean =>
+    hasTypes([service, subject, handler], [running, waiting, failing]);
+  const isProblem = ({ text, service = '', subject = '', sequence = 0 }: Fields): boolean =>
+    hasTypes([text, service, subject], [sequence]);
+  if (!Array.isArray(timings) || timings.includes(null)) return false;
+  if (!Array.isArray(handlers) || !handlers.map(toFields).every(isHandler)) return false;
+  if (!Array.isArray(problems) || !problems.map(toFields).every(isProblem)) return false;
+  return Array.isArray(services) && hasTypes([control, clientId, ...(services as unknown[])], []);
+}
+
+function isFailingEvent(value: unknown): value is FailingEvent {
+  const { service, subject, error, handler = '', sequence, deliveries, ...rest } = toFields(value);
+  const { maxDeliveries = 0, forMs = 0, retryInMs = 0 } = rest;
+  return hasTypes([service, subject, error, handler], [sequence, deliveries, maxDeliveries, forMs, retryInMs]);
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const toFields = (value: unknown): Fields => (value ?? {}) as Fields;
+
+function hasTypes(texts: readonly unknown[], integers: readonly unknown[]): boolean {
+  return texts.every((field) => typeof field === 'string') && integers.every(Number.isSafeInteger);
+}

@@ -1,0 +1,96 @@
+import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/reports/channel-info.js';
+import type { StanMonitoring } from './stan-monitoring.js';
+import type { Channelz, Subscriptionz } from './streaming-types.js';
+
+/** Reads the channels of a STAN server from its monitoring port. */
+export class MonitoredChannels implements ChannelSource {
+  constructor(private readonly monitoring: StanMonitoring) {}
+
+  async channel(subject: string): Promise<ChannelInfo | undefined> {
+    const channel = await this.monitoring.channelz(subject, { subscriptions: true });
+    return channel === undefined ? undefined : toChannelInfo(channel);
+  }
+
+  async *channels(): AsyncGenerator<ChannelInfo, void, undefined> {
+    for await (const channel of this.monitoring.channels()) yield toChannelInfo(channel);
+  }
+}
+
+function toChannelInfo(channel: Channelz): ChannelInfo {
+  const { name, msgs, bytes, first_seq: firstSequence, last_seq: lastSequence, subscriptions = [] } = channel;
+  const groups = [...groupRows(subscriptions).values()];
+  return {
+    subject: name,
+    events: msgs,
+    bytes,
+    firstSequence,
+    lastSequence,
+    subscriptions: groups.map((rows) => computeLag(channel, rows)),
+  };
+}
+
+/** Groups the rows of a channel by subscription; a queue group has one row per member. */
+export function groupRows(rows: readonly Subscriptionz[]): Map<string, Subscriptionz[]> {
+  const groups = new Map<string, Subscriptionz[]>();
+  for (const row of rows) {
+    const key = JSON.stringify(
+      isSet(row.queue_name) ? [row.queue_name] : [row.client_id, row.durable_name ?? row.ack_inbox],
+    );
+    const members = groups.get(key);
+    if (members === undefined) groups.set(key, [row]);
+    else members.push(row);
+  }
+  return groups;
+}
+
+/**
+ * A queue group's position is the highest `last_sent` of its members. Events that the channel's limits have dropped can
+ * no longer be delivered.
+ */
+function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): SubscriptionFacts {
+  const lastSent = Math.max(...rows.map((row) => row.last_sent));
+  const dropped = Math.max(0, channel.first_seq - 1);
+  const behind = Math.max(0, channel.last_seq - Math.max(lastSent, dropped));
+  const unacked = rows.reduce((sum, row) => sum + row.pending_count, 0);
+  const online = rows.filter((row) => !row.is_offline);
+  return {
+    subject: channel.name,
+    ...getIdentity(rows),
+    members: online.length,
+    isOffline: online.length === 0,
+    behind,
+    unacked,
+    total: behind + unacked,
+    lost: Math.max(0, dropped - lastSent),
+    lastSent,
+    isDurable: rows.some((row) => row.is_durable),
+    isStalled: online.length > 0 && online.every((row) => row.is_stalled),
+    readers: rows.map((row) => ({
+      clientId: row.client_id,
+      inbox: row.inbox,
+      isOffline: row.is_offline,
+      maxInFlight: row.max_inflight,
+      ackWaitMs: row.ack_wait * 1_000,
+      lastSent: row.last_sent,
+      unacked: row.pending_count,
+    })),
+  };
+}
+
+function getIdentity([row]: readonly Subscriptionz[]): Pick<
+  SubscriptionFacts,
+  'queueGroup' | 'durableName' | 'clientId'
+> {
+  if (row === undefined) return {};
+  const { queue_name: queueName, durable_name: durableName, client_id: clientId, is_durable: isDurable } = row;
+  if (!isSet(queueName)) return { clientId, ...(isSet(durableName) && { durableName }) };
+  // The durable name cannot contain ":", but the group name can.
+  const colon = isDurable ? queueName.indexOf(':') : -1;
+  if (colon === -1) return { queueGroup: queueName };
+  return { queueGroup: queueName.slice(colon + 1), durableName: queueName.slice(0, colon) };
+}
+
+/** Servers omit an unset name; an empty one is treated as unset too. */
+function isSet(name: string | undefined): name is string {
+  return name !== undefined && name !== '';
+}

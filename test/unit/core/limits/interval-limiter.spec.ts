@@ -1,0 +1,46 @@
+import { describe, expect, it } from 'vitest';
+import { IntervalLimiter } from '../../../../lib/core/limits/interval-limiter.js';
+
+/** Instances with a backlog, each with the offset of its clock, that share 10 runs a second. */
+function createInstances(...offsetsMs: number[]) {
+  const claimed = new Set<string>();
+  const stream = { claim: (id: string) => Promise.resolve(!claimed.has(id) && claimed.add(id).has(id)) };
+  const time = { nowMs: 1e12 };
+  const instances = offsetsMs.map((offsetMs) => ({
+    limiter: new IntervalLimiter(stream, { epochMs: () => time.nowMs + offsetMs }, 10, ['due']),
+    runs: 0,
+  }));
+  const run = async (ms: number): Promise<number[]> => {
+    for (const endMs = time.nowMs + ms; time.nowMs < endMs; time.nowMs += 10)
+      for (const instance of instances)
+        instance.runs += await instance.limiter.consume().then(
+          () => 1,
+          () => 0,
+        );
+    return instances.map(({ runs }) => runs);
+  };
+  return { time, run, claimed };
+}
+
+describe('the limiter of perSecond', () => {
+  it('divides the rate evenly when one clock is ahead', async () => {
+    const [ahead = 0, other = 0] = await createInstances(30, 0).run(10_000);
+    expect(ahead + other).toBeGreaterThanOrEqual(100);
+    expect(ahead + other).toBeLessThanOrEqual(102);
+    expect(Math.abs(ahead - other)).toBeLessThanOrEqual(2);
+  });
+
+  it('does not make up for the intervals of an idle period', async () => {
+    const { time, run } = createInstances(0);
+    const [before = 0] = await run(1_000);
+    time.nowMs += 60_070;
+    expect(await run(20)).toEqual([before + 1]);
+  });
+
+  it('continues after the clock was set back by an hour', async () => {
+    const { time, run } = createInstances(0);
+    const [before = 0] = await run(1_000);
+    time.nowMs -= 3_600_000;
+    expect((await run(1_000))[0]).toBeGreaterThanOrEqual(before + 10);
+  });
+});
