@@ -19,7 +19,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json
-  --write       replace the tables and the chart in docs/benchmarks.md, and the table in README.md`;
+  --write       replace the tables and the chart in docs/reference/benchmarks.md, and the table in README.md`;
 
 try {
   await main();

@@ -30,7 +30,7 @@ const inlined = new Set([join(root, 'node_modules', 'preact')]);
 /** What the dashboard adds to the unpacked package: its manual, and its modules in both formats with declarations. */
 const maxDashboardBytes = 200_000;
 let dashboardBytes =
-  readFileSync(join(root, 'docs', 'dashboard.md')).length +
+  readFileSync(join(root, 'docs', 'operations', 'dashboard.md')).length +
   readFileSync(join(root, 'docs', 'reference', 'dashboard.md')).length;
 
 /**

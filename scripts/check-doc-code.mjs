@@ -21,7 +21,8 @@ const packages = [
     'rxjs',
   ],
 ];
-const pages = ['README.md', ...list('docs'), ...list('docs/guide'), ...list('docs/reference'), ...list('sample-app')];
+const sections = ['start', 'guide', 'consistency', 'operations', 'stan', 'reference'];
+const pages = ['README.md', ...['docs', ...sections.map((section) => `docs/${section}`), 'sample-app'].flatMap(list)];
 const globals = join(root, 'test', 'types', 'docs-globals.d.ts');
 
 const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFileSync(path, 'utf8')).config;

@@ -1,5 +1,5 @@
 // Checks the Markdown: relative links resolve, in the installed package too; every `npm run x` exists; and every protocol
-// rule that code or tests cite is in docs/protocol.md.
+// rule that code or tests cite is in docs/reference/protocol.md.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
@@ -39,14 +39,14 @@ for (const page of pages) {
 }
 
 const rules = new Set(
-  [...readFileSync(join(root, 'docs/protocol.md'), 'utf8').matchAll(/\*\*\[((?:STAN|JS)-[A-Z]+-\d+)\]\*\*/g)].map(
-    ([, id]) => id,
-  ),
+  [
+    ...readFileSync(join(root, 'docs/reference/protocol.md'), 'utf8').matchAll(/\*\*\[((?:STAN|JS)-[A-Z]+-\d+)\]\*\*/g),
+  ].map(([, id]) => id),
 );
 const citing = [...['lib', 'test', 'sample-app', 'bench'].flatMap((folder) => list(folder, '.ts')), ...pages];
 for (const file of citing) {
   for (const [, id] of readFileSync(join(root, file), 'utf8').matchAll(/\[((?:STAN|JS)-[A-Z]+-\d+)\]/g)) {
-    if (!rules.has(id)) problems.push(`${file}: cites [${id}], which docs/protocol.md does not have`);
+    if (!rules.has(id)) problems.push(`${file}: cites [${id}], which docs/reference/protocol.md does not have`);
   }
 }
 

@@ -1,11 +1,11 @@
-// Writes docs/doctor-rules.md from the table of rules; `--check` fails if the page is not up to date.
+// Writes docs/reference/doctor-rules.md from the table of rules; `--check` fails if the page is not up to date.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import prettier from 'prettier';
 import ts from 'typescript';
 
 const root = join(import.meta.dirname, '..');
-const page = join(root, 'docs', 'doctor-rules.md');
+const page = join(root, 'docs', 'reference', 'doctor-rules.md');
 const source = join(root, 'lib', 'admin', 'doctor', 'rules.ts');
 
 const sections = {
@@ -37,7 +37,7 @@ const text = await prettier.format(
   [
     '<!-- Generated from lib/admin/doctor/rules.ts by `npm run docs:options`. -->',
     '# Rules of `doctor`',
-    'Each finding of [`doctor`](cli.md#doctor) and of [`overview()`](admin.md#overview) names its `rule` and comes with a remedy. The names are stable across releases.',
+    'Each finding of [`doctor`](../operations/cli.md#doctor) and of [`overview()`](../operations/admin.md#overview) names its `rule` and comes with a remedy. The names are stable across releases.',
     ...Object.entries(sections).flatMap(([severity, [heading, meaning]]) => [
       `## ${heading}`,
       meaning,
@@ -52,6 +52,6 @@ const text = await prettier.format(
 
 if (!process.argv.includes('--check')) writeFileSync(page, text);
 else if (readFileSync(page, 'utf8') !== text) {
-  console.error('docs/doctor-rules.md is not up to date: run npm run docs:options');
+  console.error('docs/reference/doctor-rules.md is not up to date: run npm run docs:options');
   process.exitCode = 1;
 }

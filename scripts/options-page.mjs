@@ -62,27 +62,27 @@ const explainedElsewhere = {
   service:
     "The service's name, which [sets the defaults](../guide/configuration.md#defaults): 1 to 64 letters, digits, `_` and `-`.",
 
-  contract: 'What the service may publish, from [`defineEvents()`](../typed-events.md).',
+  contract: 'What the service may publish, from [`defineEvents()`](../guide/typed-events.md).',
   drainTimeoutMs: 'The time limit of a [graceful shutdown](../guide/shutdown.md). Keep it above the slowest handler.',
   serializer: 'Encodes [payloads](messages.md#payloads), sync or async; JSON by default.',
-  rateLimiters: '[Named limiters](../rate-limits.md#other-quotas). The name is also the key in their store.',
+  rateLimiters: '[Named limiters](../guide/rate-limits.md#other-quotas). The name is also the key in their store.',
   control:
-    'The subject that [stores pauses](../cli.md#pause-and-resume), by default `<service>:control`. Nothing else may use it.',
+    'The subject that [stores pauses](../operations/cli.md#pause-and-resume), by default `<service>:control`. Nothing else may use it.',
   answerRequests:
-    '[Replies to requests](../request-reply.md). Without it, a `@MessagePattern` that names no other transport fails the start.',
+    '[Replies to requests](../guide/request-reply.md). Without it, a `@MessagePattern` that names no other transport fails the start.',
   backoffMs:
     'The [delays between deliveries](../guide/failures.md#backoff). Needs JetStream and a durable queue group, and excludes `lane`, `singleActive` and `maxInFlight: 1`.',
-  lane: "Returns an event's [ordering key](../ordering.md#lanes): 1 to 200 characters, or `undefined` for none.",
+  lane: "Returns an event's [ordering key](../consistency/ordering.md#lanes): 1 to 200 characters, or `undefined` for none.",
   rateLimit:
-    "[`{ perSecond }`, or a name in `rateLimiters`](../rate-limits.md). An event waits for its point before any transaction starts. Excludes `ackMode: 'onDelivery'`.",
+    "[`{ perSecond }`, or a name in `rateLimiters`](../guide/rate-limits.md). An event waits for its point before any transaction starts. Excludes `ackMode: 'onDelivery'`.",
   maxInFlight:
-    'The maximum number of unacked events per instance. It affects [ordering](../ordering.md) and [backlogs](delivery.md#backlogs).',
+    'The maximum number of unacked events per instance. It affects [ordering](../consistency/ordering.md) and [backlogs](delivery.md#backlogs).',
   queueGroup:
     'The [queue group](../guide/handling-events.md#queue-groups-and-durables). Avoid `:`, which STAN uses to join durable name and group.',
   publishOnly:
     '[Subscribes no handlers](setup.md#the-start), although the app has some. The server opens no session, and health ignores it.',
   'inbox.consumer': 'The name under which ids are recorded: 1 to 200 characters.',
-  'stream.replicas': 'The [number of servers](../jetstream.md#durability) that store each stream.',
+  'stream.replicas': 'The [number of servers](../operations/jetstream.md#durability) that store each stream.',
   'stream.maxAgeMs': 'How long an event is kept, by default forever.',
   'stream.maxMessages': 'Beyond this count, the oldest events are dropped.',
   'stream.maxBytes': 'Beyond this size, including headers, the oldest events are dropped.',
@@ -93,19 +93,19 @@ const explainedElsewhere = {
   isOutage:
     'Overrides [what counts as an outage](failures.md#recognizing-an-outage), unless it returns `undefined` or throws.',
   singleActive:
-    'Extends the order of `lane` [to all instances](../ordering.md#ordering-across-instances). Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
+    'Extends the order of `lane` [to all instances](../consistency/ordering.md#ordering-across-instances). Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
   id: 'The [event id](../guide/publishing.md#event-id-key-and-headers), a non-empty string.',
-  delayMs: '[Delays the event](../delayed-events.md). Not with `at`.',
+  delayMs: '[Delays the event](../guide/delayed-events.md). Not with `at`.',
   at: 'Like `delayMs`, with a date.',
   ttlMs: 'The [time to live](scheduling.md#delayed-events).',
   enableShutdownHooks: 'Whether signals start a [graceful shutdown](../guide/shutdown.md).',
-  streams: "`'require'` if you [manage streams yourself](../jetstream.md#streams).",
-  declare: '[Streams for several subjects](../jetstream.md#wildcards), each created when first needed.',
+  streams: "`'require'` if you [manage streams yourself](../operations/jetstream.md#streams).",
+  declare: '[Streams for several subjects](../operations/jetstream.md#wildcards), each created when first needed.',
   consumers:
     "`'require'` if durable consumers are [managed elsewhere](jetstream.md#consumers). They are then never changed; others are still created.",
-  size: 'The maximum number of [items in one write](../batches.md#size-and-concurrency).',
+  size: 'The maximum number of [items in one write](../consistency/batches.md#size-and-concurrency).',
   versionField:
-    'The property that carries the [schema version](../typed-events.md#schema-versions). No payload may have it itself.',
+    'The property that carries the [schema version](../guide/typed-events.md#schema-versions). No payload may have it itself.',
 };
 
 const introductions = {

@@ -1,6 +1,6 @@
 /**
  * Which files `npm test` and the gate leave out. A file that is not listed here runs in both, so a new test needs no
- * entry unless it is slow. The evidence of a rule in docs/protocol.md must stay in the gate, on a real server.
+ * entry unless it is slow. The evidence of a rule in docs/reference/protocol.md must stay in the gate, on a real server.
  */
 const specs = (folder: string, names: readonly string[]): string[] =>
   names.map((name) => `test/${folder}/${name.endsWith('/') ? `${name}**/*` : name}.spec.ts`);

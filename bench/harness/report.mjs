@@ -26,7 +26,7 @@ const headings = {
   tools: 'Command-line tools',
 };
 
-const page = join(import.meta.dirname, '..', '..', 'docs', 'benchmarks.md');
+const page = join(import.meta.dirname, '..', '..', 'docs', 'reference', 'benchmarks.md');
 const chartFile = 'benchmarks.svg';
 const generated = /(?<=<!-- results -->\n)[^]*(?=<!-- \/results -->)/;
 

@@ -1,4 +1,4 @@
-# The copy step of docs/migrating-to-jetstream.md. Delete it after "migrate finish". A restarted pod resumes where the
+# The copy step of docs/stan/migrating-to-jetstream.md. Delete it after "migrate finish". A restarted pod resumes where the
 # last one stopped.
 apiVersion: apps/v1
 kind: Deployment

@@ -50,7 +50,7 @@ function redactUrls(found: Observation): Observation {
 interface Rule {
   readonly severity: Finding['severity'];
   readonly title: string;
-  /** One line for docs/doctor-rules.md, which `npm run docs:options` generates. */
+  /** One line for docs/reference/doctor-rules.md, which `npm run docs:options` generates. */
   readonly description: string;
   readonly check: (snapshot: Snapshot) => Observation[];
 }

@@ -50,7 +50,7 @@ function describeUnserved(snapshot: Snapshot, state: 'stopped' | undefined, caus
 
 const renameAdvice =
   'start the service; if it was renamed, run it under this name until they are published, or move them as ' +
-  'docs/outbox.md describes';
+  'docs/consistency/outbox.md describes';
 
 /** The URL is left out because it may contain a password. */
 function withListCommand(

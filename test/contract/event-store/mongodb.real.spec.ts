@@ -421,7 +421,7 @@ describeWithMongo('MongoEventStore', () => {
     const { name, store } = await createFixture();
     const tickets = mongo.client.db(name).collection('tickets');
     const { insertedId } = await tickets.insertOne({ version: 4 });
-    const page = await readFile(join(import.meta.dirname, '../../../docs/mongodb.md'), 'utf8');
+    const page = await readFile(join(import.meta.dirname, '../../../docs/consistency/mongodb.md'), 'utf8');
     const [, statement = ''] = /```js\n([^`]*)```/.exec(page.split('### Importing existing versions')[1]!) ?? [];
     const pipeline = runInNewContext(statement, { db: { tickets: { aggregate: JSON.stringify } } }) as string;
     const entity = { ...rules, consumer: 'orders', key: String(insertedId) };

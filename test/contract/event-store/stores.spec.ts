@@ -639,7 +639,7 @@ it("the statement from the docs imports the versions from a service's own table"
 
 /** The first SQL block below a heading of the page. */
 async function readSqlFromDocs(heading: string): Promise<string> {
-  const page = await readFile(join(import.meta.dirname, '../../../docs/exactly-once.md'), 'utf8');
+  const page = await readFile(join(import.meta.dirname, '../../../docs/consistency/exactly-once.md'), 'utf8');
   const [, section = ''] = page.split(heading);
   const [, statement] = /```sql\n([^`]*)```/.exec(section) ?? [];
   if (statement === undefined) throw new Error(`no SQL below "${heading}"`);

@@ -13,9 +13,9 @@ import { startRealServer } from '../../support/real-server.js';
 import { collectingLogger, startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
 
-/** The subjects that docs/jetstream.md lists, except those needed to create streams. */
+/** The subjects that docs/operations/jetstream.md lists, except those needed to create streams. */
 function documentedPermissions() {
-  const page = readFileSync(join(import.meta.dirname, '..', '..', '..', 'docs', 'jetstream.md'), 'utf8');
+  const page = readFileSync(join(import.meta.dirname, '..', '..', '..', 'docs', 'operations', 'jetstream.md'), 'utf8');
   const [, section = ''] = page.split('\n## Permissions\n');
   const listed = [...section.matchAll(/`(\$JS\.(?:API|ACK)\.[^`<\s]*)`/g)].map(([, subject]) => subject);
   return {

@@ -12,9 +12,9 @@ import { Terminal } from './terminal.js';
 import type { TerminalSettings } from './terminal.js';
 
 const project = join(import.meta.dirname, '../../..');
-const page = readFileSync(join(project, 'docs/tutorial.md'), 'utf8');
+const page = readFileSync(join(project, 'docs/stan/tutorial.md'), 'utf8');
 
-describe('docs/tutorial.md', () => {
+describe('docs/stan/tutorial.md', () => {
   it('shows the actual output of its commands when they are run in order', { timeout: 900_000 }, async () => {
     const settings = await settingsOfThisMachine();
     const terminals = new Map<string, Terminal>();

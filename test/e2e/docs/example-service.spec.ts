@@ -10,12 +10,12 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { root, writePageFiles } from './page-files.js';
 
-const page = await readFile(join(root, 'docs/example-service.md'), 'utf8');
+const page = await readFile(join(root, 'docs/start/example-service.md'), 'utf8');
 const folder = await writePageFiles('example-service', page);
 const jetStreamPage = page.replace("// broker: 'jetstream',", "broker: 'jetstream',");
 const jetStreamFolder = await writePageFiles('example-service-jetstream', jetStreamPage);
 
-describe('docs/example-service.md', () => {
+describe('docs/start/example-service.md', () => {
   const postgres = usePostgres();
   beforeAll(() => {
     vi.stubEnv('DATABASE_URL', postgres.url);

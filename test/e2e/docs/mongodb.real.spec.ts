@@ -7,9 +7,9 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { describeWithMongo, useMongo } from '../../support/mongodb/use-mongodb.js';
 import { root, writePageFiles } from './page-files.js';
 
-const folder = await writePageFiles('mongodb-page', await readFile(join(root, 'docs/mongodb.md'), 'utf8'));
+const folder = await writePageFiles('mongodb-page', await readFile(join(root, 'docs/consistency/mongodb.md'), 'utf8'));
 
-describeWithMongo('the module in docs/mongodb.md', () => {
+describeWithMongo('the module in docs/consistency/mongodb.md', () => {
   const mongo = useMongo();
 
   it('rolls back the write of an injected model, and applies a duplicate once', async () => {

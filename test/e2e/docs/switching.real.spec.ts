@@ -12,7 +12,7 @@ import type { ServerKind } from '../../support/real-server.js';
 import { eventually } from '../../support/wait.js';
 import { root, writePageFiles } from './page-files.js';
 
-const page = await readFile(join(root, 'docs/switching.md'), 'utf8');
+const page = await readFile(join(root, 'docs/reference/switching.md'), 'utf8');
 const folder = await writePageFiles('switching', page);
 const folderWithoutStartAt = await writePageFiles('switching-first', page.replace('startAt: { sequence: 21 }', ''));
 
@@ -62,7 +62,7 @@ async function runOldJetStreamService() {
 
 const hasServers = findRealServer('stan') !== undefined && findRealServer('jetstream') !== undefined;
 
-describe.skipIf(!hasServers)('docs/switching.md (needs npm run server:install)', () => {
+describe.skipIf(!hasServers)('docs/reference/switching.md (needs npm run server:install)', () => {
   it('on STAN, handles only the event that waited for the old listener', async () => {
     const server = await startServer('stan');
     const [old, shop] = [await connectRawClient(server), await connectRawClient(server)];

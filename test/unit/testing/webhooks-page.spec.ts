@@ -2,9 +2,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import ts from 'typescript';
 
-// Runs the service of docs/webhooks.md with the page's own test, which replaces the generated Prisma client.
+// Runs the service of docs/guide/webhooks.md with the page's own test, which replaces the generated Prisma client.
 const root = join(import.meta.dirname, '../../..');
-const page = readFileSync(join(root, 'docs/webhooks.md'), 'utf8');
+const page = readFileSync(join(root, 'docs/guide/webhooks.md'), 'utf8');
 const blocks = [...page.matchAll(/^```ts\n(.*?)^```/gms)].map(([, code]) => code);
 const compilerOptions = { target: ts.ScriptTarget.ES2022, experimentalDecorators: true, emitDecoratorMetadata: true };
 const { outputText } = ts.transpileModule(['class PrismaClient {}', ...blocks].join('\n'), { compilerOptions });

@@ -1,5 +1,5 @@
 /**
- * The listener of the course, on node-nats-streaming alone: each option in docs/tutorial.md is a flag.
+ * The listener of the course, on node-nats-streaming alone: each option in docs/stan/tutorial.md is a flag.
  * The services of the shop use nestjs-stan for all of it; this one shows one option at a time.
  */
 import { randomBytes } from 'node:crypto';

@@ -63,7 +63,7 @@ describe('the patches of Nest', () => {
   });
 
   it('are all documented', () => {
-    const page = readFileSync(new URL('../../../../docs/nest-patches.md', import.meta.url), 'utf8');
+    const page = readFileSync(new URL('../../../../docs/reference/nest-patches.md', import.meta.url), 'utf8');
     for (const name of Object.keys(nestPatches)) expect(page).toContain(`\`${name}\``);
   });
 });
