@@ -8,6 +8,10 @@ const conventions = [
     message: "Write 'x += 1'; '++' is for the index of a byte alone.",
   },
   { selector: "ImportSpecifier[importKind='type']", message: 'Import types in a statement of their own: import type.' },
+  {
+    selector: 'ObjectExpression > SpreadElement > ObjectExpression',
+    message: 'Write the properties directly, and let the formatter wrap them.',
+  },
   { selector: 'PropertyDefinition > PrivateIdentifier', message: "Write 'private', not '#'." },
   {
     selector: 'Program > VariableDeclaration > VariableDeclarator > Identifier.id[name=/^[A-Z][A-Z0-9]*_[A-Z0-9_]+$/]',

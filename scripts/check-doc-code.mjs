@@ -29,19 +29,15 @@ const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFile
 const { options } = ts.convertCompilerOptionsFromJson(
   {
     ...config.compilerOptions,
-    ...{
-      noEmit: true,
-      isolatedModules: false,
-      verbatimModuleSyntax: false,
-      module: 'esnext',
-      moduleResolution: 'bundler',
-    },
-    ...{
-      noUnusedLocals: false,
-      noUnusedParameters: false,
-      noImplicitReturns: false,
-      strictPropertyInitialization: false,
-    },
+    noEmit: true,
+    isolatedModules: false,
+    verbatimModuleSyntax: false,
+    module: 'esnext',
+    moduleResolution: 'bundler',
+    noUnusedLocals: false,
+    noUnusedParameters: false,
+    noImplicitReturns: false,
+    strictPropertyInitialization: false,
   },
   root,
 );

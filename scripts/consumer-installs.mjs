@@ -47,8 +47,15 @@ export function writeApp(folder, { nest }, example) {
     devDependencies: { '@types/node': '20.19.43' },
   };
   const compilerOptions = {
-    ...{ target: 'ES2023', module: 'nodenext', strict: true, skipLibCheck: true, types: ['node'] },
-    ...{ experimentalDecorators: true, emitDecoratorMetadata: true, rootDir: 'src', outDir: 'dist' },
+    target: 'ES2023',
+    module: 'nodenext',
+    strict: true,
+    skipLibCheck: true,
+    types: ['node'],
+    experimentalDecorators: true,
+    emitDecoratorMetadata: true,
+    rootDir: 'src',
+    outDir: 'dist',
   };
   mkdirSync(join(folder, 'src'), { recursive: true });
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));

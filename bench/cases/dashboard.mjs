@@ -157,8 +157,15 @@ async function fillDeadLetters(broker, count) {
   const stack = '    at InvoicesListener.created (/app/dist/invoices/invoices.listener.js:19:23)\n'.repeat(15);
   await publishInWindow(count, 1_024, (done, index) => {
     const deadLetter = {
-      ...{ version: 1, subject: `order.type${index % 20}`, sequence: index + 1, timestamp: at, failedAt: at },
-      ...{ deliveries: 10, handler: 'InvoicesListener.created', service: 'billing', clientId: 'billing' },
+      version: 1,
+      subject: `order.type${index % 20}`,
+      sequence: index + 1,
+      timestamp: at,
+      failedAt: at,
+      deliveries: 10,
+      handler: 'InvoicesListener.created',
+      service: 'billing',
+      clientId: 'billing',
       error: { name: 'TypeError', message: `order ord_${index} has no currency`, stack },
       payload: { encoding: 'utf8', data: JSON.stringify({ id: `ord_${index}`, note: 'x'.repeat(200) }) },
     };

@@ -96,8 +96,16 @@ function createDeadLetter(index) {
   const stack = `Error: ${message}${'\n    at TicketsListener.created (/app/dist/tickets/tickets.listener.js:42:17)'.repeat(18)}`;
   const time = new Date().toISOString();
   return {
-    ...{ version: 1, subject: 'ticket:created', sequence: index + 1, timestamp: time, deliveries: 10, failedAt: time },
-    ...{ error: { name: 'Error', message, stack }, handler: 'TicketsListener.created' },
-    ...{ service: 'orders', clientId: 'orders-0', payload: { encoding: 'utf8', data: `{"id":${index}}` } },
+    version: 1,
+    subject: 'ticket:created',
+    sequence: index + 1,
+    timestamp: time,
+    deliveries: 10,
+    failedAt: time,
+    error: { name: 'Error', message, stack },
+    handler: 'TicketsListener.created',
+    service: 'orders',
+    clientId: 'orders-0',
+    payload: { encoding: 'utf8', data: `{"id":${index}}` },
   };
 }

@@ -43,7 +43,11 @@ export default [
 
 function scenario(name, title, metrics, play) {
   return {
-    ...{ name: `jetstream/faults/${name}`, title, rounds: 1, warmUp: false, onlyByName: true },
+    name: `jetstream/faults/${name}`,
+    title,
+    rounds: 1,
+    warmUp: false,
+    onlyByName: true,
     rows: metrics.map((metric) => ({ metric, baseline: 'other transport' })),
     setup: (env) => async (client) => {
       const broker = await env.broker('jetstream', { store: 'file' });

@@ -8,17 +8,17 @@ const call = (operation, args) => async (env) => {
 
 export default [
   {
-    ...{ ...common, name: 'jetstream/limits/isolation', title: 'other keys beside 5,000 events of a hanging key' },
+    ...common,
+    name: 'jetstream/limits/isolation',
+    title: 'other keys beside 5,000 events of a hanging key',
     rows: [{ metric: 'p50Ms' }, { metric: 'maxMs', atMost: 1_000 }],
     setup: call('isolation', { backlog: 5_000 }),
   },
   ...[5, 100].flatMap((perSecond) =>
     ['rateLimit', 'perKey'].map((option) => ({
-      ...{
-        ...common,
-        name: `jetstream/limits/${option}-${perSecond}`,
-        title: `\`${option}\` at ${perSecond} a second`,
-      },
+      ...common,
+      name: `jetstream/limits/${option}-${perSecond}`,
+      title: `\`${option}\` at ${perSecond} a second`,
       rows: [{ metric: 'perSecond', atLeast: perSecond * 0.9, atMost: perSecond * 1.05 }, { metric: 'busiestSecond' }],
       setup: call('rate', { option, perSecond }),
     })),

@@ -74,7 +74,10 @@ export default [
 
 function publish(kind, size, fullCount, rows, seconds, window = 1_024) {
   return {
-    ...{ name: `${kind}/publish/${toSlug(size)}`, title: `publish ${size}`, rows, seconds },
+    name: `${kind}/publish/${toSlug(size)}`,
+    title: `publish ${size}`,
+    rows,
+    seconds,
     async setup(env) {
       const broker = await env.broker(kind, { maxEvents: 1_000 });
       const args = { broker: broker.address, window, event: createEvent(size) };
@@ -107,7 +110,10 @@ function publishAwaited(name, method) {
 
 function deliver(kind, size, fullCount, rows, seconds) {
   return {
-    ...{ name: `${kind}/deliver/${toSlug(size)}`, title: `deliver ${size} to a bare handler`, rows, seconds },
+    name: `${kind}/deliver/${toSlug(size)}`,
+    title: `deliver ${size} to a bare handler`,
+    rows,
+    seconds,
     async setup(env) {
       const [broker, count] = [await env.broker(kind), env.count(fullCount)];
       const args = { subject: await broker.fill(count, createEvent(size)), handler: 'bare', count };

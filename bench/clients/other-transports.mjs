@@ -39,8 +39,14 @@ function createJetStreamServer({ url }, { maxInFlight, ackWaitMs, group = unique
   return new NatsJetStreamServer({
     connectionOptions: { servers: url },
     consumerOptions: {
-      ...{ durable: group, deliverGroup: group, deliverTo: group, deliverPolicy: 'All', ackPolicy: 'Explicit' },
-      ...{ manualAck: true, maxAckPending: maxInFlight, ackWait: ackWaitMs },
+      durable: group,
+      deliverGroup: group,
+      deliverTo: group,
+      deliverPolicy: 'All',
+      ackPolicy: 'Explicit',
+      manualAck: true,
+      maxAckPending: maxInFlight,
+      ackWait: ackWaitMs,
     },
   });
 }

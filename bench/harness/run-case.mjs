@@ -33,7 +33,10 @@ export async function runCase(benchCase, options) {
   }
   clearTimeout(timer);
   const result = {
-    ...{ name, title, skipped, errors: [...errors] },
+    name,
+    title,
+    skipped,
+    errors: [...errors],
     // A quick run measures mostly the JIT, so its targets are not judged.
     rows: rows.map((row) => summarize(options.quick ? { metric: row.metric, baseline: row.baseline } : row, samples)),
     profile: samples.get(own).at(-1)?.profile,

@@ -79,7 +79,9 @@ async function openService({ relay, broker, database, subject }) {
   // Otherwise the app's start would create the inbox tables while it is timed.
   await store?.prepare();
   const options = {
-    ...{ service: uniqueName(), servers: broker.url, clusterId: broker.clusterId },
+    service: uniqueName(),
+    servers: broker.url,
+    clusterId: broker.clusterId,
     ...(broker.kind === 'jetstream' && { driver: jetstream() }),
     ...(store !== undefined && { store, outbox: true }),
   };
@@ -91,7 +93,9 @@ async function openService({ relay, broker, database, subject }) {
   const outbox = polling ?? app.get(StanOutbox);
   const table = `${schema}.outbox`;
   return {
-    ...{ pool, table, transaction },
+    pool,
+    table,
+    transaction,
     add(tx, index) {
       const key = keys[index % keys.length];
       return outbox.add(tx, subject, { id: index, ticketId: key, price: 20 }, { key });

@@ -23,8 +23,12 @@ import type { BrokerConnection, Session } from './shared/session.js';
 /** Removes the durables of a stopped service, and optionally its records in the event stores. */
 export async function forget(context: AdminContext, request: ForgetRequest): Promise<ForgetResult> {
   is.assertRequest('forget', request, {
-    ...{ service: is.required(is.text), subject: is.pattern, records: is.flag },
-    ...{ consumers: is.listOf(is.text), confirm: is.callback, commandFlags: is.listOf(is.text) },
+    service: is.required(is.text),
+    subject: is.pattern,
+    records: is.flag,
+    consumers: is.listOf(is.text),
+    confirm: is.callback,
+    commandFlags: is.listOf(is.text),
   });
   const { session, stores } = context;
   const { service, subject: channel, records: withRecords = false, consumers = [], commandFlags: flags = [] } = request;

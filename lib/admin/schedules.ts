@@ -103,7 +103,10 @@ export class Schedules implements Api.StanAdminSchedules {
         const presumed = !hasReplied && own.some(({ isOffline }) => !isOffline) ? 'active' : 'stopped';
         const unreported = record?.isOff === true ? 'off' : presumed;
         const item: Api.ScheduleItem = {
-          ...{ service, subject, expression: schedule.expression, timeZone: schedule.timeZone },
+          service,
+          subject,
+          expression: schedule.expression,
+          timeZone: schedule.timeZone,
           noOverlap: record?.noOverlap === true,
           state: running === undefined ? unreported : 'active',
           nextDueAt: running?.nextDueAt,

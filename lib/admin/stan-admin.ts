@@ -162,7 +162,9 @@ function createContext(options: StanAdminOptions): AdminContext {
   const { timeMs = Infinity, actionEntries = Infinity, searchedEvents = Infinity } = limits;
   const { indexedEntries = 500_000, payloadBytes = Infinity } = limits;
   const address = {
-    ...{ servers, driver, connection },
+    servers,
+    driver,
+    connection,
     clusterId: (options.clusterId as unknown) ?? 'test-cluster',
     clientId: clientId ?? uniqueClientId(`${toolPrefix}admin`),
     reconnect: { firstConnectTimeoutMs: timeoutMs, giveUpAfterMs: timeoutMs },

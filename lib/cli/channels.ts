@@ -25,7 +25,10 @@ export function runChannels(argv: readonly string[], io: CliIo): Promise<number>
         io,
         columns,
         rows.map((row) => [
-          ...[row.subject, String(row.events), `${row.first}-${row.last}`, formatBytes(row.bytes)],
+          row.subject,
+          String(row.events),
+          `${row.first}-${row.last}`,
+          formatBytes(row.bytes),
           row.services.join(', '),
         ]),
       );

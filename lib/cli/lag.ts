@@ -88,8 +88,13 @@ function show(
       io,
       columns,
       rows.map(({ offline, ...row }) => [
-        ...[row.subject, row.service, String(row.behind), String(row.unacked), String(row.members)],
-        ...[offline ? 'yes' : 'no', String(row.lost)],
+        row.subject,
+        row.service,
+        String(row.behind),
+        String(row.unacked),
+        String(row.members),
+        offline ? 'yes' : 'no',
+        String(row.lost),
       ]),
     );
   // An alert with a misspelled name would never fire.

@@ -108,7 +108,12 @@ export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
   async read(query: OutboxQuery): Promise<StoredOutboxEvent[]> {
     const candidates = [...this.rows.values()].map(
       ({ ref, subject, key, headerText, payload, ttlMs, refusals, dueAtMs }) => ({
-        ...{ ref, subject, key: key ?? null, dueAtMs: dueAtMs ?? null, refusals, bytes: payload.length },
+        ref,
+        subject,
+        key: key ?? null,
+        dueAtMs: dueAtMs ?? null,
+        refusals,
+        bytes: payload.length,
         event: { ref, subject, key, headerText, payload, ttlMs, refusals },
       }),
     );

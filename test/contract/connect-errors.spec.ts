@@ -10,7 +10,9 @@ contract('feedback while connecting and stopping', (t) => {
   /** An unconnected client, and the error that it reports for each attempt. */
   const lateClient = (options: Partial<StanClientOptions>) => {
     const client = startUnconnectedClient({
-      ...{ clusterId: t.broker.clusterId, clientId: fresh('late'), servers: t.broker.url },
+      clusterId: t.broker.clusterId,
+      clientId: fresh('late'),
+      servers: t.broker.url,
       driver: t.broker.driver,
       reconnect: { initialDelayMs: 50, maxDelayMs: 100, firstConnectTimeoutMs: 1_500 },
       connectTimeoutMs: 300,

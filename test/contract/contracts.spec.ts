@@ -47,10 +47,14 @@ contract('typed events', (t) => {
       },
     );
     await expect(client.emitAsync(subject, { id: '1', price: 'free' } as never)).rejects.toMatchObject({
-      ...{ code: 'STAN_INVALID_PAYLOAD', subject, direction: 'publish', issues: [{ path: 'price' }] },
+      code: 'STAN_INVALID_PAYLOAD',
+      subject,
+      direction: 'publish',
+      issues: [{ path: 'price' }],
     });
     await expect(client.emitAsync(`${subject}x`, {} as never)).rejects.toMatchObject({
-      ...{ code: 'STAN_SUBJECT_NOT_IN_CONTRACT', nearest: subject },
+      code: 'STAN_SUBJECT_NOT_IN_CONTRACT',
+      nearest: subject,
     });
     expect(connects).toBe(0);
   });

@@ -13,13 +13,26 @@ import { eventually } from '../support/wait.js';
 import { startTopology } from '../support/topologies.js';
 
 const deadLetter = JSON.stringify({
-  ...{ version: 1, subject: 'ticket:created', sequence: 1, timestamp: new Date(0).toISOString(), deliveries: 5 },
-  ...{ failedAt: new Date(0).toISOString(), error: { name: 'Error', message: 'no seat' }, handler: 'Tickets.created' },
-  ...{ service: 'orders', clientId: 'orders-0', payload: { encoding: 'utf8', data: '{}' } },
+  version: 1,
+  subject: 'ticket:created',
+  sequence: 1,
+  timestamp: new Date(0).toISOString(),
+  deliveries: 5,
+  failedAt: new Date(0).toISOString(),
+  error: { name: 'Error', message: 'no seat' },
+  handler: 'Tickets.created',
+  service: 'orders',
+  clientId: 'orders-0',
+  payload: { encoding: 'utf8', data: '{}' },
 });
 
 const done = JSON.stringify({
-  ...{ version: 1, kind: 'done', sequence: 1, action: 'dropped', at: new Date(0).toISOString(), by: 'ann@laptop' },
+  version: 1,
+  kind: 'done',
+  sequence: 1,
+  action: 'dropped',
+  at: new Date(0).toISOString(),
+  by: 'ann@laptop',
 });
 
 describeBrokers(

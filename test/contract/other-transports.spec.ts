@@ -44,7 +44,9 @@ contract('another transport in the same application', (t) => {
     const app: INestApplication = await NestFactory.create(AppModule, { logger });
     cleanUpAfterTest(() => app.close());
     const server = new ServerStan({
-      ...{ clusterId: t.broker.clusterId, servers: t.broker.url, driver: t.broker.driver },
+      clusterId: t.broker.clusterId,
+      servers: t.broker.url,
+      driver: t.broker.driver,
       clientId: fresh('service'),
     });
     const failures: unknown[] = [];

@@ -69,7 +69,11 @@ contract(
       const deadLetters: number[] = [];
       const options: StanSubscriptionOptions = {
         ...durableQueue(fresh('orders')),
-        ...{ ackWaitMs: 1_000, maxInFlight: 8, maxDeliveries: 3, sparesOutages: true, deadLetter: { subject: dead } },
+        ackWaitMs: 1_000,
+        maxInFlight: 8,
+        maxDeliveries: 3,
+        sparesOutages: true,
+        deadLetter: { subject: dead },
         ...overrides,
       };
       const start = (handle: (id: number) => void) =>

@@ -144,7 +144,8 @@ contract('pause and resume', (t) => {
     const { subject, client } = await setUp();
     await emitAll(client, subject, [1]);
     expect(await command('pause', subject, '--service', 'nobody')).toMatchObject({
-      ...{ exitCode: 2, err: expect.stringContaining('"nobody"') },
+      exitCode: 2,
+      err: expect.stringContaining('"nobody"'),
     });
   });
 
@@ -227,11 +228,9 @@ contract('pause and resume', (t) => {
     await eventually(async () =>
       expect(await findings()).toMatchObject([
         {
-          ...{
-            severity: 'info',
-            rule: 'paused',
-            finding: expect.stringMatching(/^it is paused by .*@.*, with 3 events/),
-          },
+          severity: 'info',
+          rule: 'paused',
+          finding: expect.stringMatching(/^it is paused by .*@.*, with 3 events/),
           remedy: `nestjs-stan resume ${subject} --service ${service}`,
         },
       ]),

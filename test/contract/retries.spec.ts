@@ -34,7 +34,10 @@ function createService(t: Contract, options: StanSubscriptionOptions, handle: Ha
   cleanUpAfterTest(() => admin.close());
   const list = async () => (await admin.retries.list({ service })).items;
   return {
-    ...{ subject, service, admin, list },
+    subject,
+    service,
+    admin,
+    list,
     start: (server: Partial<StanServerOptions> = {}, own = options) =>
       t.app({ controllers: [listenerFor(subject, own, handle)], server: { subscription, ...server } }),
     emit: async (values: readonly unknown[]) => emitAll(await t.client(), subject, values),

@@ -21,7 +21,9 @@ async function startBroker(options: Partial<StanBrokerOptions>): Promise<StanBro
 /** Publishes one event through these servers, and rejects if that fails. */
 async function publishOver(servers: string | string[], options: Partial<StanClientOptions> = {}): Promise<number> {
   const client = new ClientStan({
-    ...{ clusterId: 'test-cluster', clientId: fresh('publisher'), servers },
+    clusterId: 'test-cluster',
+    clientId: fresh('publisher'),
+    servers,
     reconnect: { firstConnectTimeoutMs: 2_000, initialDelayMs: 50 },
     ...options,
   });

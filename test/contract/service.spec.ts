@@ -33,7 +33,8 @@ contract('a forRoot() service', (t) => {
     await eventually(() => seen.count === 13);
     expect(seen.data.toSorted((a, b) => Number(a) - Number(b))).toEqual(upTo(13));
     expect(one.server.load().find((load) => load.subject === subject)).toMatchObject({
-      ...{ queueGroup: service, durableName: service },
+      queueGroup: service,
+      durableName: service,
     });
     expect(await one.health.check()).toMatchObject({
       stan: { status: 'up', server: 'connected', client: 'connected' },
@@ -72,7 +73,8 @@ contract('a forRoot() service', (t) => {
   it('lists the handlers that receive no events if only HTTP is started', async () => {
     const controllers = [listenerFor(fresh('tickets'), {}, () => undefined)];
     const { health, log } = await startServiceApp(t.broker, {
-      ...{ options: { service: fresh('orders') }, controllers },
+      options: { service: fresh('orders') },
+      controllers,
       start: (app) => app.listen(0, '127.0.0.1'),
     });
     await eventually(() => log.some(({ text }) => text.includes('Listener.handle get no events: start the app with')));
@@ -86,7 +88,8 @@ contract('a forRoot() service', (t) => {
     const seen = new Recorder();
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const { client } = await startServiceApp(t.broker, {
-      ...{ options: { service: fresh('orders') }, controllers },
+      options: { service: fresh('orders') },
+      controllers,
       start: async (app) => {
         await app.listen(0, '127.0.0.1');
         await Promise.all([startService(app, 0), startService(app, 0)]);
@@ -102,7 +105,8 @@ contract('a forRoot() service', (t) => {
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const pipe = { transform: (value: unknown) => (typeof value === 'number' ? value + 1 : value) };
     const { app, client, log } = await startServiceApp(t.broker, {
-      ...{ options: { service: fresh('orders') }, controllers },
+      options: { service: fresh('orders') },
+      controllers,
       start: async (starting) => {
         starting.useGlobalPipes(pipe);
         await startService(starting, 0, '127.0.0.1');
@@ -123,7 +127,8 @@ contract('a forRoot() service', (t) => {
     @Module({ providers: [{ provide: APP_GUARD, useValue: { canActivate: () => false } }] })
     class Guards {}
     const { client, log } = await startServiceApp(t.broker, {
-      ...{ options: { service: fresh('orders') }, imports: [Guards] },
+      options: { service: fresh('orders') },
+      imports: [Guards],
       controllers: [listenerFor(subject, {}, () => undefined)],
     });
     await client.emitAsync(subject, 1);
@@ -136,7 +141,8 @@ contract('a forRoot() service', (t) => {
     const { url: servers, clusterId, driver } = t.broker;
     const startBeside = async (group: string, transportId: symbol) => {
       const { log } = await startServiceApp(t.broker, {
-        ...{ options: { service: 'orders' }, controllers: [listenerFor(fresh('tickets'), {}, () => undefined)] },
+        options: { service: 'orders' },
+        controllers: [listenerFor(fresh('tickets'), {}, () => undefined)],
         start: async (app) => {
           const options = { servers, clusterId, clientId: fresh('shop'), subscription: durableQueue(group) };
           const strategy = new ServerStan({ ...options, ...(driver && { driver }) });
@@ -183,7 +189,8 @@ contract('a forRoot() service', (t) => {
       }
     }
     const { health } = await startServiceApp(t.broker, {
-      ...{ options: { service: fresh('tickets') }, controllers: [Orders] },
+      options: { service: fresh('tickets') },
+      controllers: [Orders],
       start: async (app) => {
         app.connectMicroservice({ transport: Transport.TCP, options: { host: '127.0.0.1', port: 0 } });
         await startService(app, 0, '127.0.0.1');
@@ -196,7 +203,8 @@ contract('a forRoot() service', (t) => {
     const registry = new Registry();
     const subject = fresh('tickets');
     const { client } = await startServiceApp(t.broker, {
-      ...{ options: { service: fresh('orders') }, controllers: [listenerFor(subject, {}, () => undefined)] },
+      options: { service: fresh('orders') },
+      controllers: [listenerFor(subject, {}, () => undefined)],
       imports: [StanMetricsModule.register({ registry })],
     });
     await client.emitAsync(subject, 1);
@@ -280,7 +288,8 @@ contract(
         if (data === 2) throw new NonRetriableException('no such ticket');
       };
       const { health } = await startServiceApp(t.broker, {
-        ...{ options: { service: 'orders' }, controllers: [listenerFor(subject, {}, refuse)] },
+        options: { service: 'orders' },
+        controllers: [listenerFor(subject, {}, refuse)],
       });
       await client.emitAsync(subject, 2);
       await eventually(() => seen.count === 2);

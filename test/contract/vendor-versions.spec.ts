@@ -107,8 +107,12 @@ contract(
       async (name) => {
         const error = await getConnectError(t, loadRenamedConnect({ stan: [name] }));
         expect(error).toMatchObject({
-          ...{ code: 'STAN_INCOMPATIBLE_DEPENDENCY', retryable: false, dependency: 'node-nats-streaming' },
-          ...{ version: '0.3.2', testedVersion: '0.3.2', member: `Stan.${name}` },
+          code: 'STAN_INCOMPATIBLE_DEPENDENCY',
+          retryable: false,
+          dependency: 'node-nats-streaming',
+          version: '0.3.2',
+          testedVersion: '0.3.2',
+          member: `Stan.${name}`,
         });
       },
     );
@@ -130,7 +134,8 @@ contract(
       const driver = driverOver(loadRenamedConnect({ stan: ['ackInbox'] }));
       const listener = listenerFor(fresh('ticket'), {}, () => undefined);
       await expect(t.app({ controllers: [listener], server: { driver } })).rejects.toMatchObject({
-        ...{ code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: 'Subscription.ackInbox' },
+        code: 'STAN_INCOMPATIBLE_DEPENDENCY',
+        member: 'Subscription.ackInbox',
       });
     });
   },

@@ -85,8 +85,14 @@ describe('event store tables from an earlier release', () => {
     expect([await advance(1), await advance(2)]).toEqual(['stale', 'nextAndParked']);
     const parked = await store.transaction((tx) => store.takeParked(tx, { ...ticket, version: 3 }));
     expect(parked).toMatchObject({
-      ...{ ...ticket, version: 3, handler: 'TicketsListener.updated', subject: 'ticket:updated', sequence: 12 },
-      ...{ headerText: 'stan-headers/1?id=01J', payload: Buffer.from([0, 255, 123]), attempts: 2 },
+      ...ticket,
+      version: 3,
+      handler: 'TicketsListener.updated',
+      subject: 'ticket:updated',
+      sequence: 12,
+      headerText: 'stan-headers/1?id=01J',
+      payload: Buffer.from([0, 255, 123]),
+      attempts: 2,
     });
   });
 
@@ -153,8 +159,16 @@ async function databaseWith(file: string): Promise<Database> {
 }
 
 const parkedFacts = {
-  ...{ handler: 'TicketsListener.updated', subject: 'ticket:updated', sequence: 1, timestampNs: 0, headerText: '' },
-  ...{ payload: Buffer.from('{}'), parkedAtMs: 0, attempts: 0, notBeforeMs: 0, lastError: undefined },
+  handler: 'TicketsListener.updated',
+  subject: 'ticket:updated',
+  sequence: 1,
+  timestampNs: 0,
+  headerText: '',
+  payload: Buffer.from('{}'),
+  parkedAtMs: 0,
+  attempts: 0,
+  notBeforeMs: 0,
+  lastError: undefined,
 };
 
 function read(file: string): string {

@@ -58,7 +58,13 @@ contract(
       const [subject, group, count] = [fresh('order'), fresh('expiration'), 1_000];
       const { url, clusterId } = t.broker;
       const options = {
-        ...{ url, clusterId, subject, group, broker: t.name, workMs: 0, waitsUntilDue: true },
+        url,
+        clusterId,
+        subject,
+        group,
+        broker: t.name,
+        workMs: 0,
+        waitsUntilDue: true,
         subscription: { ackWaitMs: 3_000, maxInFlight: 2 * count, maxDeliveries: false },
       };
       const first = await startServiceProcess({ ...options, clientId: `${group}-0` });

@@ -27,8 +27,14 @@ export class HistoryWriter {
 
   handled(id: number, how: Partial<HandlerRecord> = {}, end: 'done' | 'failed' | 'none' = 'done'): this {
     const about = {
-      ...{ process: consumers[0], incarnation: 1, subscription: 'group' as const, id, sequence: id, link: 0 },
-      ...{ storedAt: this.clock, redelivered: false },
+      process: consumers[0],
+      incarnation: 1,
+      subscription: 'group' as const,
+      id,
+      sequence: id,
+      link: 0,
+      storedAt: this.clock,
+      redelivered: false,
       ...how,
     };
     this.add({ ...about, type: 'start' });

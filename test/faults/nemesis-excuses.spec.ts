@@ -200,14 +200,16 @@ describe('an event that a subscription never handled', () => {
       .handled(3)
       .handled(3, { process: consumers[1], subscription: 'audit' });
     expect(await judge(lostByAudit, new TraceWriter().delivers(3, 2).leads(7_002).delivers(4, 2))).toEqual({
-      ...{ failed: [], excused: 1 },
+      failed: [],
+      excused: 1,
     });
     expect(await judge(lostByAudit, forgotten())).toEqual({ failed: [missing], excused: 0 });
     const leftOut = new HistoryWriter();
     for (const id of [2, 4]) leftOut.published(id).handledByAll(id).handled(id, { subscription: 'watch' });
     leftOut.rest(1_000).add({ type: 'drained' });
     expect(await judge(leftOut, new TraceWriter().delivers(3, 3).leads(7_002).delivers(4, 3))).toEqual({
-      ...{ failed: [], excused: 1 },
+      failed: [],
+      excused: 1,
     });
     expect(await judge(leftOut, forgotten())).toMatchObject({ excused: 0 });
   });

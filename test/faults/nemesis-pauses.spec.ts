@@ -15,7 +15,10 @@ const rejected = (id: number): HistoryFact => ({
   mayBeStored: true,
 });
 const fault = (kind: string, target: 'server' | 'publisher', until: number): HistoryFact => ({
-  ...{ type: 'fault', kind, targets: [target], until },
+  type: 'fault',
+  kind,
+  targets: [target],
+  until,
 });
 
 describe('the longest publishing pause', () => {

@@ -48,7 +48,9 @@ contract(
   'singleActive under faults',
   (t) => {
     const oneServer = (): Target => ({
-      ...{ url: t.broker.url, subject: fresh('changed'), driver: t.broker.driver },
+      url: t.broker.url,
+      subject: fresh('changed'),
+      driver: t.broker.driver,
       killServer: () => t.broker.restart(),
     });
     const cluster = async (): Promise<Target> => {
@@ -125,7 +127,13 @@ async function run(t: Contract, target: Target, { seed }: { readonly seed: numbe
   const all: Member[] = [];
   const start = async (index: number) => {
     const process = await startServiceProcess({
-      ...{ url, clusterId: t.broker.clusterId, subject, group, laneCount, broker: t.name, workMs: 20 },
+      url,
+      clusterId: t.broker.clusterId,
+      subject,
+      group,
+      laneCount,
+      broker: t.name,
+      workMs: 20,
       clientId: `${group}-${index}`,
       ...(seed !== undefined && { failEvery: 97 }),
       // No broker keeps the order if a handler outlasts its ack wait, which can happen on a starved machine.

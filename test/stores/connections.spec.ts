@@ -194,7 +194,9 @@ async function createService(name: string, url: string, config: pg.PoolConfig = 
     CREATE TABLE ${schema}.payments (id int); CREATE TABLE ${schema}.ledger (id int)`);
   const sql = await open(name, url, config);
   return {
-    ...{ schema, sql, store: new PostgresEventStore(sql, { schema }) },
+    schema,
+    sql,
+    store: new PostgresEventStore(sql, { schema }),
     count: async (table: string) => (await postgres.pool.query(`SELECT 1 FROM ${schema}.${table}`)).rowCount,
     write: async (tx: unknown) => {
       for (const table of ['payments', 'ledger', 'payments'])

@@ -174,7 +174,9 @@ async function createInbox({
   const gate = new InboxGate({ store, emit: () => undefined }, handler, { id: ({ id }) => id });
   const delivery = { message: { subject: 'created', sequence: 1, redeliveryCount: 0, data: Buffer.from('{}') } };
   return {
-    ...{ pool, schema, wire },
+    pool,
+    schema,
+    wire,
     handle: (id: string, work = async (_tx): Promise<unknown> => undefined) => gate.handle({ id, work }, delivery),
     readIds: async () => (await postgres.pool.query(`SELECT * FROM ${schema}.inbox`)).rows.map((row) => row.message_id),
   };

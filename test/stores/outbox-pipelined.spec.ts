@@ -9,8 +9,15 @@ import { eventually, latch } from '../support/wait.js';
 const postgres = usePostgres();
 
 const createEvent = (id: string, over = {}) => ({
-  ...{ id, subject: 'orders', key: 'k', headerText: `stan-headers/1?id=${id}`, payload: Buffer.from([0, 92, 255]) },
-  ...{ ttlMs: undefined, addedAtMs: 1, dueAtMs: undefined, ...over },
+  id,
+  subject: 'orders',
+  key: 'k',
+  headerText: `stan-headers/1?id=${id}`,
+  payload: Buffer.from([0, 92, 255]),
+  ttlMs: undefined,
+  addedAtMs: 1,
+  dueAtMs: undefined,
+  ...over,
 });
 
 describe.each([false, true])('the outbox on a pipelined pg client, with prepare: %s', (prepare) => {

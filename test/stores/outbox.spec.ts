@@ -26,14 +26,15 @@ const noTransaction = {
 };
 
 const createEvent = (id: string, over = {}) => ({
-  ...{
-    id,
-    subject: 'orders',
-    key: undefined,
-    headerText: `stan-headers/1?id=${id}`,
-    payload: Buffer.from(`{"order":"o-${id}"}`),
-  },
-  ...{ ttlMs: undefined, addedAtMs: Date.now(), dueAtMs: undefined, ...over },
+  id,
+  subject: 'orders',
+  key: undefined,
+  headerText: `stan-headers/1?id=${id}`,
+  payload: Buffer.from(`{"order":"o-${id}"}`),
+  ttlMs: undefined,
+  addedAtMs: Date.now(),
+  dueAtMs: undefined,
+  ...over,
 });
 
 async function open(store: StanEventStore, service = 'orders'): Promise<OutboxStore> {

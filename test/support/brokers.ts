@@ -101,8 +101,14 @@ export interface BrokerRow {
 }
 
 const stanFeatures = {
-  ...{ sessions: true, clientIdIsExclusive: true, clusterIds: true, stanWire: true, stanMonitoring: true },
-  ...{ limitsMembers: true, dedup: false, nack: false },
+  sessions: true,
+  clientIdIsExclusive: true,
+  clusterIds: true,
+  stanWire: true,
+  stanMonitoring: true,
+  limitsMembers: true,
+  dedup: false,
+  nack: false,
 };
 
 /** Why JetStream lacks each feature, shown on skipped tests. */
@@ -135,7 +141,12 @@ const jetstreamRow: BrokerRow = {
   name: 'jetstream',
   title: 'JetStream',
   features: {
-    ...{ virtualClock: false, persistent: true, restart: true, freeze: true, dedup: true, nack: true },
+    virtualClock: false,
+    persistent: true,
+    restart: true,
+    freeze: true,
+    dedup: true,
+    nack: true,
     ...(Object.fromEntries(Object.keys(missingInJetStream).map((feature) => [feature, false])) as {
       [feature in keyof typeof missingInJetStream]: false;
     }),

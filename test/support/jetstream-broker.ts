@@ -116,7 +116,11 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
     const msgs = found.config.subjects?.includes(subject) ? found.state.messages : await countOf(found.name, subject);
     if (msgs === 0 && found.consumer_detail?.length === 0) return undefined;
     return {
-      ...{ name: subject, msgs, bytes, first_seq, last_seq },
+      name: subject,
+      msgs,
+      bytes,
+      first_seq,
+      last_seq,
       subscriptions: (found.consumer_detail ?? []).map(toSubscription),
     };
   };

@@ -16,9 +16,13 @@ export interface JetStreamTopology extends Topology {
 export async function startJetStreamSingle(): Promise<JetStreamTopology> {
   const server = await startRealServer({ kind: 'jetstream' });
   return {
-    ...{ name: 'single', clusterId: server.clusterId, nodes: [server], entrances: [server] },
+    name: 'single',
+    clusterId: server.clusterId,
+    nodes: [server],
+    entrances: [server],
     leader: () => Promise.resolve(server),
-    ...{ partition: undefined, heal: () => undefined },
+    partition: undefined,
+    heal: () => undefined,
     facts: createJetStreamMonitor(() => [server.monitoringUrl]),
   };
 }
@@ -41,7 +45,11 @@ export async function startJetStreamCluster(subject: string): Promise<JetStreamT
     });
   await leader();
   return {
-    ...{ name: 'cluster', clusterId: fresh('cluster'), nodes, entrances: nodes, leader },
+    name: 'cluster',
+    clusterId: fresh('cluster'),
+    nodes,
+    entrances: nodes,
+    leader,
     partition: (node) => mesh.cutOff(nodes.indexOf(node)),
     heal: () => mesh.heal(),
     closeNetwork: () => mesh.close(),

@@ -107,8 +107,10 @@ export class ScriptedNats {
       const body = text.slice(end + 2, end + 2 + size);
       const hasReply = words.length === (verb === 'HPUB' ? 4 : 3);
       this.take({
-        ...{ subject: words[0] ?? '', reply: hasReply ? (words[1] ?? '') : '' },
-        ...{ headers: body.slice(0, headSize), data: body.slice(headSize) },
+        subject: words[0] ?? '',
+        reply: hasReply ? (words[1] ?? '') : '',
+        headers: body.slice(0, headSize),
+        data: body.slice(headSize),
       });
       return end + 4 + size;
     }

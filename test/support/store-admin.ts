@@ -65,7 +65,9 @@ export async function checkStoreAdmin(store: StanEventStore, stores = [store]): 
     services: [service],
   };
   expect(await storeAdmin.readEventRecords(event)).toMatchObject({
-    ...{ inbox: [{ id: 'first' }], parked: [{ version: 3 }], versions: [{ version: 2 }] },
+    inbox: [{ id: 'first' }],
+    parked: [{ version: 3 }],
+    versions: [{ version: 2 }],
   });
   const records = storeAdmin.getServiceRecords({ service, consumers: [] });
   expect(await records.count()).toEqual({ versions: 1, inbox: 1, parked: 1, runs: 0 });

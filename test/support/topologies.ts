@@ -67,8 +67,13 @@ async function startSingle({ heartbeat, args = [], takeLine }: TopologyOptions):
   });
   const leader = (): Promise<RealServer> => theOne([server], async (node) => (await serverz(node)) !== undefined);
   return {
-    ...{ name: 'single', clusterId: server.clusterId, nodes: [server], entrances: [server], leader },
-    ...{ partition: undefined, heal: () => undefined },
+    name: 'single',
+    clusterId: server.clusterId,
+    nodes: [server],
+    entrances: [server],
+    leader,
+    partition: undefined,
+    heal: () => undefined,
   };
 }
 
@@ -93,7 +98,11 @@ async function startCluster({ heartbeat, args = [], takeLine }: TopologyOptions)
   const leader = (): Promise<RealServer> => theOne(nodes, async (node) => (await serverz(node))?.role === 'Leader');
   await leader();
   return {
-    ...{ name: 'cluster', clusterId, nodes, entrances: nodes, leader },
+    name: 'cluster',
+    clusterId,
+    nodes,
+    entrances: nodes,
+    leader,
     partition: (node) => mesh.cutOff(nodes.indexOf(node)),
     heal: () => mesh.heal(),
     closeNetwork: () => mesh.close(),
@@ -106,7 +115,9 @@ async function startFaultToleranceGroup({ heartbeat, args = [], takeLine }: Topo
   const store = await sharedStore(mesh.folder);
   const start = (index: number): Promise<RealServer> =>
     startRealServer({
-      ...{ clusterId, store: 'given', readyWhen: 'Starting in standby mode' },
+      clusterId,
+      store: 'given',
+      readyWhen: 'Starting in standby mode',
       ...(heartbeat && { heartbeat }),
       ...(takeLine && { takeLine }),
       args: [...mesh.flagsOf(index), '--ft_group', 'group', ...store, ...args],
@@ -119,8 +130,14 @@ async function startFaultToleranceGroup({ heartbeat, args = [], takeLine }: Topo
   await leader();
   const cut = (): void => mesh.cutOff(0);
   return {
-    ...{ name: 'ft', clusterId, nodes, entrances: nodes, leader },
-    ...{ partition: cut, heal: () => mesh.heal(), closeNetwork: () => mesh.close() },
+    name: 'ft',
+    clusterId,
+    nodes,
+    entrances: nodes,
+    leader,
+    partition: cut,
+    heal: () => mesh.heal(),
+    closeNetwork: () => mesh.close(),
   };
 }
 
@@ -147,7 +164,11 @@ async function startBehindNats({ heartbeat, args = [], takeLine }: TopologyOptio
   });
   const leader = (): Promise<RealServer> => theOne([node], async () => (await serverz(node)) !== undefined);
   return {
-    ...{ name: 'behind-nats', clusterId, nodes: [node], entrances: [nats], leader },
+    name: 'behind-nats',
+    clusterId,
+    nodes: [node],
+    entrances: [nats],
+    leader,
     partition: () => link.swallow(),
     heal: () => link.restore(),
     closeNetwork: () => link.close(),

@@ -68,7 +68,11 @@ export async function createVersionedService(
   // These tests need duplicates to be stored, so JetStream's duplicate window is kept short.
   const forgetful = t.broker.features.dedup ? { driver: jetstream({ stream: { duplicateWindowMs } }) } : {};
   return {
-    ...{ subject, dead, service, schema, store },
+    subject,
+    dead,
+    service,
+    schema,
+    store,
     parked: new StanParked(store, service),
     effects: async () => {
       const { rows } = await postgres.pool.query<{ text: string }>(

@@ -44,8 +44,12 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
     );
   const at = new Date().toISOString();
   const requests = events.map(({ sequence, timestampNs }): DeadLetterRequest => ({
-    ...{ service, subject, sequence, timestampNs },
-    ...{ by, at },
+    service,
+    subject,
+    sequence,
+    timestampNs,
+    by,
+    at,
   }));
   await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
   return { done: sequences.length, remaining: 0, warnings: [] };

@@ -226,7 +226,9 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
       if (dryRun) for await (const step of steps) onDone([step]);
       else if (signal?.aborted !== true) {
         await takeSteps(steps, {
-          ...{ queue: queue.subject, by, onDone },
+          queue: queue.subject,
+          by,
+          onDone,
           publish: (...message) => connection.publish(...message),
           fits: ({ subject, data, headerText = '' }) =>
             data.length <= (connection.driver.maxDataBytes(subject, headerText.length) ?? Infinity),
@@ -286,8 +288,15 @@ const maxCachedLabels = 2_000;
 const queueRules = { service: is.text, queue: is.subject };
 const actionRules = {
   ...queueRules,
-  ...{ sequences: is.listOf(is.sequence), group: is.text, all: is.flag, from: is.sequence, upTo: is.sequence },
-  ...{ ifDone: is.oneOf('skip', 'reject', 'repeat'), dryRun: is.flag, by: is.text, onProgress: is.callback },
+  sequences: is.listOf(is.sequence),
+  group: is.text,
+  all: is.flag,
+  from: is.sequence,
+  upTo: is.sequence,
+  ifDone: is.oneOf('skip', 'reject', 'repeat'),
+  dryRun: is.flag,
+  by: is.text,
+  onProgress: is.callback,
   signal: { expected: 'an AbortSignal', accepts: isObject },
 };
 

@@ -15,7 +15,11 @@ export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterS
   const { service, handler, subject, deliveries, failedAt, headers = {}, payload } = deadLetter;
   return {
     ...common,
-    ...{ service, handler, subject, deliveries, failedAt },
+    service,
+    handler,
+    subject,
+    deliveries,
+    failedAt,
     eventSequence: deadLetter.sequence,
     eventId: view.headers(headers)['id'],
     bytes: Buffer.byteLength(payload.data, payload.encoding),

@@ -72,7 +72,9 @@ export class Doctor {
     const parked = states.flatMap((state) => state.parked);
     const snapshot: Snapshot = {
       ...broker,
-      ...{ typedFlags, databaseFlags, outboxes },
+      typedFlags,
+      databaseFlags,
+      outboxes,
       unavailable: failures.list.filter(({ source }) => source === 'stream').map(({ name }) => name),
       deadLetters: new Map(queues.map(({ queue, open }) => [queue, open])),
       parked: isConnected ? await this.omitRetried(parked, reuseMs) : parked,
@@ -146,7 +148,14 @@ export class Doctor {
         .catch((error: unknown) => ({ full: [], unchecked: `the storage: ${errorText(error)}` })),
     ]);
     return {
-      ...{ server, pauses: new Map(), delayed, delayedCount, schedules, growing, storage, isConnected: true },
+      server,
+      pauses: new Map(),
+      delayed,
+      delayedCount,
+      schedules,
+      growing,
+      storage,
+      isConnected: true,
       ...services,
       channels: channels.map((channel) => ({
         ...channel,

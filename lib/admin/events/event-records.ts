@@ -52,12 +52,22 @@ function toRecords({ inbox, parked, versions }: EventRecords, { subject, entity 
       return [{ kind: 'inbox', service, id, handledAt: toIsoTime(handledAtMs) }];
     }),
     ...parked.map(({ consumer, stream, key, version, parkedAtMs, attempts, lastError }): EventRecord => ({
-      ...{ kind: 'parked', service: consumer, stream, key, version },
-      ...{ since: toIsoTime(parkedAtMs), attempts, error: lastError },
+      kind: 'parked',
+      service: consumer,
+      stream,
+      key,
+      version,
+      since: toIsoTime(parkedAtMs),
+      attempts,
+      error: lastError,
     })),
     ...versions.map(({ consumer, stream, version }): EventRecord => ({
-      ...{ kind: 'version', service: consumer, stream, key: entity?.key ?? '' },
-      ...{ version: entity?.version ?? version, storedVersion: version },
+      kind: 'version',
+      service: consumer,
+      stream,
+      key: entity?.key ?? '',
+      version: entity?.version ?? version,
+      storedVersion: version,
     })),
   ];
 }

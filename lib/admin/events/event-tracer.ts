@@ -68,9 +68,13 @@ export class EventTracer {
       const services: EventAtService[] = [];
       for (const one of subscriptions) if (!isToolReader(one)) services.push(await this.describeAt(one, event, dead));
       return {
-        ...{ subject, sequence: event.sequence, storedAt: event.storedAt.toISOString() },
-        ...{ headers: view.headers(event.headerText), payload: view.payload(event.data) },
-        ...{ services, deadLetters: dead.map(toEventDeadLetter) },
+        subject,
+        sequence: event.sequence,
+        storedAt: event.storedAt.toISOString(),
+        headers: view.headers(event.headerText),
+        payload: view.payload(event.data),
+        services,
+        deadLetters: dead.map(toEventDeadLetter),
       };
     });
   }

@@ -36,8 +36,15 @@ export class EventSearch {
     private readonly query: EventQuery,
   ) {
     is.assertArguments('events', query, {
-      ...{ subject: is.required(is.subject), id: is.text, key: is.text, where: is.text, sequence: is.sequence },
-      ...{ sinceMs: is.durationMs, queue: is.subject, order: is.oneOf('oldest', 'newest'), ...is.paging },
+      subject: is.required(is.subject),
+      id: is.text,
+      key: is.text,
+      where: is.text,
+      sequence: is.sequence,
+      sinceMs: is.durationMs,
+      queue: is.subject,
+      order: is.oneOf('oldest', 'newest'),
+      ...is.paging,
     });
     if (query.entity !== undefined)
       is.assertArguments('events', query.entity, { key: is.required(is.text), version: is.required(is.text) });
@@ -63,7 +70,11 @@ export class EventSearch {
       await requireChannel(await session.channels(), query.subject);
     }
     return {
-      ...{ items: found ?? [], outbox, delayed, searched: this.searched, unreadable: this.matcher.unreadable },
+      items: found ?? [],
+      outbox,
+      delayed,
+      searched: this.searched,
+      unreadable: this.matcher.unreadable,
       ...(this.next !== undefined && { next: String(this.next) }),
       unavailable: [...ofStream.list, ...failures.list.filter(({ message }) => message !== ofStream.list[0]?.message)],
       warnings: this.warnings,

@@ -29,8 +29,13 @@ export class Delayed implements Api.StanAdminDelayed {
     let sources = lists.length;
     const items = page.items.map(
       ({ id, bytes, headerText, addedAtMs, dueAtMs = addedAtMs, ...entry }): Api.DelayedItem => ({
-        ...{ source: 'outbox', service: entry.service, subject: entry.subject, id, bytes },
-        ...{ dueAt: toIsoTime(dueAtMs), headers: view.headers(headerText) },
+        source: 'outbox',
+        service: entry.service,
+        subject: entry.subject,
+        id,
+        bytes,
+        dueAt: toIsoTime(dueAtMs),
+        headers: view.headers(headerText),
       }),
     );
     if (next === undefined && service === undefined) {

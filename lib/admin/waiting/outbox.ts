@@ -116,7 +116,13 @@ export function listOutbox(store: Store, filter: OutboxFilter, limit: number): P
 export function toOutboxItem(entry: OutboxEntry, view: EventView): Api.OutboxItem {
   const { service, subject, id, state, headerText, bytes, addedAtMs, dueAtMs, refusals, error } = entry;
   return {
-    ...{ service, subject, id, state, bytes, refusals, error },
+    service,
+    subject,
+    id,
+    state,
+    bytes,
+    refusals,
+    error,
     headers: view.headers(headerText),
     ...(state === 'later' ? { dueAt: toIsoTime(dueAtMs ?? addedAtMs) } : { waitingSince: toIsoTime(addedAtMs) }),
     ...(state === 'refused' && dueAtMs !== undefined && { retryAt: toIsoTime(dueAtMs) }),

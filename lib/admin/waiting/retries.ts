@@ -108,7 +108,12 @@ function toFilter({ subject = '>', key, sequences }: Api.RetryQuery): (record: R
 function toItem(service: string, record: RetryRecord): Api.RetryItem {
   const { subject, sequence, key, failures, error, since, retryAt, deadLetterBy } = record;
   return {
-    ...{ service, subject, sequence, key, failures, error },
+    service,
+    subject,
+    sequence,
+    key,
+    failures,
+    error,
     since: new Date(since).toISOString(),
     retryAt: new Date(retryAt).toISOString(),
     ...(deadLetterBy !== undefined && { deadLetterBy }),

@@ -188,7 +188,14 @@ async function settle(
     progress.show(done, total);
   };
   const request: DeadLetterActionRequest = {
-    ...{ service, queue, all, from, upTo, dryRun, onProgress, signal: stop.signal },
+    service,
+    queue,
+    all,
+    from,
+    upTo,
+    dryRun,
+    onProgress,
+    signal: stop.signal,
     ...(sequences.length > 0 && { sequences }),
     ifDone: again ? 'repeat' : 'reject',
   };

@@ -26,14 +26,22 @@ export function toMatchesJson({ items, outbox, delayed }: EventPage): object[] {
 function toFoundJson(event: FoundEvent): object {
   const { subject, sequence, storedAt, headers, services, deadLetters, records } = event;
   return {
-    ...{ subject, sequence, storedAt, headers },
+    subject,
+    sequence,
+    storedAt,
+    headers,
     ...toPayloadJson(getBytes(event)),
     services: services.map((one) => ({
-      ...{ service: one.service, pattern: one.pattern, state: describeState(one) },
+      service: one.service,
+      pattern: one.pattern,
+      state: describeState(one),
       mayPredateSubscription: one.mayPredateSubscription,
     })),
     deadLetters: deadLetters.map((one) => ({
-      ...{ channel: one.queue, sequence: one.sequence, service: one.service, state: one.state },
+      channel: one.queue,
+      sequence: one.sequence,
+      service: one.service,
+      state: one.state,
       cause: `${one.error.name}: ${one.error.message}`,
       rootCause: one.error.cause,
     })),

@@ -101,7 +101,8 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
     io,
     [{ title: 'channel' }, { title: 'last', isNumber: true }, { title: 'copy' }, { title: 'stage' }],
     channels.map((state) => [
-      ...[state.channel.name, formatNumber(state.channel.last_seq)],
+      state.channel.name,
+      formatNumber(state.channel.last_seq),
       state.isTaken
         ? 'not its own'
         : state.stream === undefined

@@ -13,7 +13,11 @@ import type { DatabaseFlags } from './database.js';
 export async function toAdminOptions(flags: ConnectionFlags, io: CliIo): Promise<StanAdminOptions> {
   const { driver, connection = {} } = await toConnectionOptions(flags);
   return {
-    ...{ servers: flags.servers, clusterId: flags.cluster, driver, connection, timeoutMs: flags.timeout },
+    servers: flags.servers,
+    clusterId: flags.cluster,
+    driver,
+    connection,
+    timeoutMs: flags.timeout,
     ...(flags.clientId !== undefined && { clientId: flags.clientId }),
     monitoring: isJetStream(flags) ? parseOptionalMonitoring(flags.monitoring) : resolveMonitoringUrl(flags),
     log: (message) => printMessage(io.stderr, message),

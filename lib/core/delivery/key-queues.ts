@@ -85,7 +85,10 @@ export class KeyQueues {
   private createQueue(key: string | undefined): KeyQueue {
     const { perKey, createRate } = this.setup;
     const queue: KeyQueue = {
-      ...{ key, waiting: [], offered: undefined, running: new Set() },
+      key,
+      waiting: [],
+      offered: undefined,
+      running: new Set(),
       concurrency: (key === undefined ? undefined : perKey.concurrency) ?? Infinity,
       rate: key === undefined ? undefined : createRate?.(key),
       onAvailable: () => this.advance(queue),

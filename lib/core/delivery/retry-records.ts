@@ -34,7 +34,15 @@ export class RetryRecords {
     const { failures, error, version, retryInMs } = failure;
     const nowMs = Math.round(clock.epochMs());
     const record: RetryRecord = {
-      ...{ v: 1, subject, sequence, timestampNs, ack, key: event.key, version, failures, error },
+      v: 1,
+      subject,
+      sequence,
+      timestampNs,
+      ack,
+      key: event.key,
+      version,
+      failures,
+      error,
       since: event.stored?.record.since ?? nowMs,
       retryAt: nowMs + Math.round(retryInMs),
       canDeadLetter: options.deadLetter !== undefined,

@@ -49,7 +49,11 @@ export class Scheduler implements LimitUser {
     const { lane, perKey, maxInFlight, ackWaitMs } = setup.options;
     if (perKey !== undefined)
       this.keys = new KeyQueues({
-        ...{ perKey, maxInFlight, ackWaitMs, clock: setup.clock, decode: host.decode },
+        perKey,
+        maxInFlight,
+        ackWaitMs,
+        clock: setup.clock,
+        decode: host.decode,
         createRate: setup.createKeyRate,
         offer: (event) => this.makeReady(event),
         leave: (event) => this.leave(event),

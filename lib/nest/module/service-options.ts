@@ -97,7 +97,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
       ...(isPodName && { [clientIdSourceKey]: 'pod' }),
       ...(lag !== undefined && { lag }),
     },
-    client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id), ...{ [clientIdSourceKey]: 'publisher' } },
+    client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id), ...publisherIdSource },
     hasOutbox,
     missing: findMissingVariables(own, driver, env),
   };
@@ -183,3 +183,6 @@ function pick<Options extends object>(options: Options, wanted: readonly (new ()
 function without<Options extends object>(options: Options, names: readonly string[]): Options {
   return Object.fromEntries(Object.entries(options).filter(([name]) => !names.includes(name))) as Options;
 }
+
+/** Spread into the client's options, whose public type does not have this key. */
+const publisherIdSource = { [clientIdSourceKey]: 'publisher' };

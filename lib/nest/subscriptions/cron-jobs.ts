@@ -52,7 +52,12 @@ export class CronJobs {
       for (const text of schedule.listAmbiguities()) warn(text);
       const publisher = new CronPublisher({
         ...this.createSetup(service),
-        ...{ subject, schedule, stored, problems: this.problems, log, warn },
+        subject,
+        schedule,
+        stored,
+        problems: this.problems,
+        log,
+        warn,
         store: options.connection.driver === undefined ? store : undefined,
         readIdleMs: noOverlap ? () => this.readIdleMs(handler) : undefined,
         isPaused: () => !this.isReceiving(handler),

@@ -65,7 +65,9 @@ contract(
         await eventually(async () => expect(await getState()).toBe('handled-after-replay'), patiently);
         expect(await admin.deadLetters.replay(request)).toMatchObject({ done: 0, remaining: 0 });
         expect(await admin.deadLetters.entry({ service, sequence: entry.sequence })).toMatchObject({
-          ...{ state: 'replayed', done: { by: 'on-call' }, payload: { text: '{"id":1}' } },
+          state: 'replayed',
+          done: { by: 'on-call' },
+          payload: { text: '{"id":1}' },
         });
       },
     );
@@ -258,7 +260,8 @@ contract(
       const group = fresh('checkout');
       const seen: number[] = [];
       const { subject, client, server, service } = await startService(({ id }) => seen.push(id), {
-        ...{ queueGroup: group, durableName: group },
+        queueGroup: group,
+        durableName: group,
       });
       const admin = createAdmin();
       await admin.pause({ service: group, subject, by: 'on-call' });
@@ -274,10 +277,8 @@ contract(
           { subject, state: 'paused', behind: 1, oldestAt: expect.any(String), pause: { by: 'on-call' } },
         ]);
         expect(findings.find((entry) => entry.service === group)).toMatchObject({
-          ...{
-            rule: 'paused',
-            remedy: `nestjs-stan resume ${subject} --service ${group} --control ${service}:control`,
-          },
+          rule: 'paused',
+          remedy: `nestjs-stan resume ${subject} --service ${group} --control ${service}:control`,
         });
       }, patiently);
       await admin.resume({ service: group, subject });

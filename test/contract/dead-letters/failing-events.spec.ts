@@ -25,7 +25,9 @@ contract(
       };
       const controllers = [listenerFor(subject, { ackWaitMs: 1_000, retry: false, ...options }, handle)];
       return {
-        ...{ service, subject, runs },
+        service,
+        subject,
+        runs,
         start: () => startServiceApp(t.broker, { options: { service }, controllers }),
         add: (sequence: string) => run('dead-letters', 'add', subject, '--service', service, '--sequence', sequence),
         deadLetters: async () => JSON.parse((await run('dead-letters', 'list', '--service', service, '--json')).out),

@@ -97,9 +97,16 @@ contract('a dead letter of one of two handlers of its subject', (t) => {
     const { runs } = await startRelease(subjects, ['Stock', 'Mailer'], false);
     const client = await t.rawClient();
     const letter = {
-      ...{ version: 1, subject: subjects.event, sequence: 1, deliveries: 1, service: 'orders', clientId: 'orders' },
-      ...{ timestamp: new Date(0).toISOString(), failedAt: new Date(0).toISOString() },
-      ...{ error: { name: 'Error', message: 'down' }, payload: { encoding: 'utf8', data: '{}' } },
+      version: 1,
+      subject: subjects.event,
+      sequence: 1,
+      deliveries: 1,
+      service: 'orders',
+      clientId: 'orders',
+      timestamp: new Date(0).toISOString(),
+      failedAt: new Date(0).toISOString(),
+      error: { name: 'Error', message: 'down' },
+      payload: { encoding: 'utf8', data: '{}' },
     };
     const gone = { queueGroup: 'orders', durableName: 'orders-post' };
     const letters = [{ handler: 'Mailer.handle' }, { handler: 'Stock.handle', subscription: gone }];

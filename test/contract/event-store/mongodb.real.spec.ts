@@ -29,8 +29,16 @@ import { eventually, latch, quietFor, withDeadline } from '../../support/wait.js
 
 const rules = { stream: 'ticket', key: 'k', first: 0, mode: 'every', unknownKey: 'first' } as const;
 const parkedFacts = {
-  ...{ handler: 'updated', subject: 'ticket:updated', sequence: 1, timestampNs: 0, headerText: '' },
-  ...{ payload: Buffer.from('{}'), parkedAtMs: 0, attempts: 0, notBeforeMs: 0, lastError: undefined },
+  handler: 'updated',
+  subject: 'ticket:updated',
+  sequence: 1,
+  timestampNs: 0,
+  headerText: '',
+  payload: Buffer.from('{}'),
+  parkedAtMs: 0,
+  attempts: 0,
+  notBeforeMs: 0,
+  lastError: undefined,
 };
 
 describeWithMongo('MongoEventStore', () => {
@@ -143,7 +151,11 @@ describeWithMongo('MongoEventStore', () => {
     expect(await parked.indexes()).toHaveLength(4);
     await parked.insertMany(
       Array.from({ length: 50 }, (_, version) => ({
-        ...{ ...parkedFacts, consumer: 'orders', stream: 'ticket', key: 'k', version },
+        ...parkedFacts,
+        consumer: 'orders',
+        stream: 'ticket',
+        key: 'k',
+        version,
         due: version < 3,
       })),
     );

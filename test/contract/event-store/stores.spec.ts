@@ -46,8 +46,16 @@ const idleBackends = `SELECT pid FROM pg_stat_activity WHERE state = 'idle in tr
 
 const rules = { stream: 'ticket', key: 'k', first: 0, mode: 'every', unknownKey: 'first' } as const;
 const parkedFacts = {
-  ...{ handler: 'updated', subject: 'ticket:updated', sequence: 1, timestampNs: 0, headerText: '' },
-  ...{ payload: Buffer.from('{}'), parkedAtMs: 0, attempts: 0, notBeforeMs: 0, lastError: undefined },
+  handler: 'updated',
+  subject: 'ticket:updated',
+  sequence: 1,
+  timestampNs: 0,
+  headerText: '',
+  payload: Buffer.from('{}'),
+  parkedAtMs: 0,
+  attempts: 0,
+  notBeforeMs: 0,
+  lastError: undefined,
 };
 
 describe('MemoryEventStore', () => {

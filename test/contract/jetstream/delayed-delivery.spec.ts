@@ -55,7 +55,9 @@ async function connectOperator(url, login = {}) {
   const change = async (subject, body = {}) => expect((await request(subject, body)).error).toBeUndefined();
   const info = (stream) => request(`STREAM.INFO.${stream}`);
   return {
-    ...{ request, change, info },
+    request,
+    change,
+    info,
     add: (config) => change(`STREAM.CREATE.${config.name}`, config),
     update: async (stream, settings) =>
       change(`STREAM.UPDATE.${stream}`, { ...(await info(stream)).config, ...settings }),

@@ -243,7 +243,9 @@ contract(
           /nats-server 2\.\d+\.\d+ .*delayed events.*; upgrade it to 2\.14.*outbox/,
         );
         await expect(client.emitAsync(fresh('order'), 1, { delayMs: 5 })).rejects.toMatchObject({
-          ...{ code: 'STAN_PUBLISH_REFUSED', retryable: false, message },
+          code: 'STAN_PUBLISH_REFUSED',
+          retryable: false,
+          message,
         });
         const cancelled = client.cancel(fresh('order'), 'any');
         if (support === 'broken') expect(await cancelled).toBe(false);

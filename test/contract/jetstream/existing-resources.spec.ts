@@ -182,12 +182,10 @@ contract(
           });
         const add = (config: Partial<ConsumerConfig>) =>
           consumers.add(subject, {
-            ...{
-              durable_name: 'orders-worker',
-              ack_policy: 'explicit',
-              filter_subject: subject,
-              ack_wait: 5 * secondNs,
-            },
+            durable_name: 'orders-worker',
+            ack_policy: 'explicit',
+            filter_subject: subject,
+            ack_wait: 5 * secondNs,
             ...config,
           });
         return { subject, consumers, seen, start, add };

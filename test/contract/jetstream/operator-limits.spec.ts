@@ -190,7 +190,8 @@ contract(
         const broker = await startNatsWithConfig(shopMay(['>']));
         const seen: unknown[] = [];
         await startStanApp({
-          ...{ broker, server: { connection } },
+          broker,
+          server: { connection },
           controllers: [listenerFor('orders', durableQueue('orders'), (id) => void seen.push(id))],
         });
         const client = await startStanClient(broker, { connection, ackTimeoutMs: 500, publishTimeoutMs: 2_000 });

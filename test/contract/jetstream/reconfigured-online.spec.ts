@@ -196,7 +196,8 @@ contract(
       const flags = { allow_msg_ttl: true, allow_rollup_hdrs: true, subject_delete_marker_ttl: 60_000_000_000 };
       const { stream, subject, manager, seen, serve, consumer, publish } = await setUpStream({
         ...flags,
-        ...{ max_age: 1_000_000_000, duplicate_window: 1_000_000_000 },
+        max_age: 1_000_000_000,
+        duplicate_window: 1_000_000_000,
       });
       await serve();
       await publish(1);
@@ -248,7 +249,8 @@ contract(
       await server.copyFiles();
       const seen: unknown[] = [];
       await startStanApp({
-        ...{ broker, server: connection },
+        broker,
+        server: connection,
         controllers: [listenerFor('orders', { ...options, ackWaitMs: 1_000 }, (id) => void seen.push(id))],
       });
       await emitAll(client, 'orders', [3, 4, 5, 6, 7]);

@@ -94,8 +94,15 @@ contract(
       await (await t.client({ driver: jetstream({ stream, streamName: () => name }) })).emitAsync(subject, 1);
       const { ask } = await connectOperator(t);
       expect((await ask<{ config: object }>(`STREAM.INFO.${name}`)).config).toMatchObject({
-        ...{ subjects: [subject], max_age: 3_600e9, max_msgs: 500, max_bytes: 1_000_000, duplicate_window: 60e9 },
-        ...{ storage: 'file', retention: 'limits', discard: 'old', num_replicas: 1 },
+        subjects: [subject],
+        max_age: 3_600e9,
+        max_msgs: 500,
+        max_bytes: 1_000_000,
+        duplicate_window: 60e9,
+        storage: 'file',
+        retention: 'limits',
+        discard: 'old',
+        num_replicas: 1,
       });
     });
 
@@ -184,7 +191,8 @@ contract(
       const client = await t.client();
       const early = client.emitAsync(subject, 1);
       await eventually(() => logger.lines.some(({ text }) => text.includes('still being copied from STAN')), {
-        ...{ what: 'the warning', timeoutMs: 1_000 },
+        what: 'the warning',
+        timeoutMs: 1_000,
       });
       await ask(`STREAM.UPDATE.${name}`, { name, subjects: [subject], metadata: { 'nestjs-stan.stage': 'open' } });
       await expect(early).resolves.toMatchObject({ subject });
@@ -197,8 +205,15 @@ contract(
       const { ask } = await connectOperator(t);
       const [stream, name] = [toStreamName(subject), `orders_7c_orders_7c_${toStreamName(subject)}`];
       const config = {
-        ...{ durable_name: name, name, ack_policy: 'explicit', ack_wait: 30e9, max_ack_pending: -1, max_deliver: -1 },
-        ...{ deliver_policy: 'all', filter_subject: subject, metadata: { 'nestjs-stan.stage': 'preparing' } },
+        durable_name: name,
+        name,
+        ack_policy: 'explicit',
+        ack_wait: 30e9,
+        max_ack_pending: -1,
+        max_deliver: -1,
+        deliver_policy: 'all',
+        filter_subject: subject,
+        metadata: { 'nestjs-stan.stage': 'preparing' },
       };
       const put = (action: 'create' | 'update', more: object) =>
         ask(`CONSUMER.CREATE.${stream}.${name}.${subject}`, {

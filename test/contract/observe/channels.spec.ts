@@ -48,8 +48,13 @@ contract('the diagnostics channels', (t) => {
     ]);
     const [sequence] = await t.broker.facts.sequences(subject);
     expect(records[0]?.about).toMatchObject({
-      ...{ subject, sequence, handler: 'Listener.handle', queueGroup: 'orders', durableName: 'orders' },
-      ...{ deliveries: 1, bytes: 1 },
+      subject,
+      sequence,
+      handler: 'Listener.handle',
+      queueGroup: 'orders',
+      durableName: 'orders',
+      deliveries: 1,
+      bytes: 1,
     });
     expect(records[0]?.about.headers.get('id')).toBe('01J');
     expect(records[0]?.about.error).toMatchObject({ message: 'not yet' });

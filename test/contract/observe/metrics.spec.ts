@@ -210,8 +210,15 @@ contract('metrics', (t) => {
 
 /** What `stan_handled_total` shows for a handler that has not run. */
 const noRuns = {
-  ...{ acked: 0, unacked: 0, failed: 0, lost: 0, dead_lettered: 0 },
-  ...{ undecodable: 0, parked: 0, stale: 0, duplicate: 0 },
+  acked: 0,
+  unacked: 0,
+  failed: 0,
+  lost: 0,
+  dead_lettered: 0,
+  undecodable: 0,
+  parked: 0,
+  stale: 0,
+  duplicate: 0,
 };
 
 /** Versions that the diagnostics channel reports as parked. */

@@ -55,7 +55,8 @@ contract('tracing', (t) => {
     const common = { 'messaging.system': messagingSystem(t), 'messaging.destination.name': subject };
     expect(publish?.kind).toBe(SpanKind.PRODUCER);
     expect(publish?.attributes).toMatchObject({
-      ...{ ...common, ...serverAttributes },
+      ...common,
+      ...serverAttributes,
       'messaging.operation.name': 'publish',
       'messaging.operation.type': 'send',
       'messaging.message.id': '01J',
@@ -63,7 +64,8 @@ contract('tracing', (t) => {
     });
     expect(run?.kind).toBe(SpanKind.CONSUMER);
     expect(run?.attributes).toEqual({
-      ...{ ...common, ...serverAttributes },
+      ...common,
+      ...serverAttributes,
       'messaging.operation.name': 'process',
       'messaging.operation.type': 'process',
       'messaging.consumer.group.name': 'orders',

@@ -365,7 +365,11 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       unacked: 0,
     });
     const overview = (subscriptions: object[]) => ({
-      ...{ at, subscriptions, findings: [], waiting: {}, unavailable: [] },
+      at,
+      subscriptions,
+      findings: [],
+      waiting: {},
+      unavailable: [],
       deadLetters: [{ service: 'billing', queue: 'billing:dead', open: 2_500, bySubject: {}, partial: false }],
     });
 

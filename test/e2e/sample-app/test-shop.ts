@@ -61,7 +61,11 @@ export async function startTestShop(
     cleanUpAfterTest(() => delete process.env['BROKER']);
   }
   const instances = await Instances.prepare({
-    ...{ count, programs: await bundledPrograms(), databaseUrls, natsUrl: broker.url, clusterId: broker.clusterId },
+    count,
+    programs: await bundledPrograms(),
+    databaseUrls,
+    natsUrl: broker.url,
+    clusterId: broker.clusterId,
     portFor: freePort,
     restartDelayMs: 200,
   });

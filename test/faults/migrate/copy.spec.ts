@@ -21,7 +21,9 @@ function copyOnce(migration: MigrationFixture): Promise<CopyProgress> {
   notes.length = 0;
   return migration.run((endpoints) =>
     copyChannels(endpoints, {
-      ...{ once: true, replicas: 1, signal: new AbortController().signal },
+      once: true,
+      replicas: 1,
+      signal: new AbortController().signal,
       onProgress: () => undefined,
       onWarning: (note) => notes.push(note),
     }),

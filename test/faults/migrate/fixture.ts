@@ -179,7 +179,9 @@ export class MigrationFixture {
   private async driver(clientId: string, isJetStream: boolean): Promise<Driver> {
     const options = resolveConnectionOptions(
       {
-        ...{ clusterId: this.stan.clusterId, clientId, servers: isJetStream ? this.natsUrl : this.stanUrl },
+        clusterId: this.stan.clusterId,
+        clientId,
+        servers: isJetStream ? this.natsUrl : this.stanUrl,
         connection: this.connection,
         driver: isJetStream ? jetstream() : undefined,
       },
@@ -195,7 +197,9 @@ async function startStanCluster(args: readonly string[]): Promise<StanServer & {
   const topology = await startTopology('cluster', { args });
   const { nodes, clusterId } = topology;
   return {
-    ...{ topology, clusterId, close: () => closeTopology(topology) },
+    topology,
+    clusterId,
+    close: () => closeTopology(topology),
     url: nodes.map((node) => node.url).join(),
     monitoringUrl: nodes.map((node) => node.monitoringUrl).join(),
   };

@@ -122,7 +122,8 @@ class RandomMove {
       throw new Error(course, { cause });
     });
     expect({ repeated: service.repeated, outOfOrder: service.outOfOrder }, course).toEqual({
-      ...{ repeated: [], outOfOrder: [] },
+      repeated: [],
+      outOfOrder: [],
     });
   }
 }

@@ -69,7 +69,9 @@ const changes = await readLeaderChanges(serverRecordFile);
 // Leaderless periods come from the server logs, and count like injected faults.
 const leaderless: HistoryRecord[] = changes.map((change) => ({
   ...change,
-  ...{ type: 'fault', kind: 'change of the leader', targets: ['server'] },
+  type: 'fault',
+  kind: 'change of the leader',
+  targets: ['server'],
 }));
 const ignored = (await readIgnoredMembers(serverRecordFile)).map(({ client, at, until }): HistoryRecord => {
   const targets = consumers.filter((name) => name === client);

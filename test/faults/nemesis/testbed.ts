@@ -66,7 +66,11 @@ export class Testbed {
       const proxy = await startTcpProxy(() => entranceFor(childIndex, entrances).port);
       proxies.set(name, proxy);
       const common = {
-        ...{ url: proxy.url, clusterId, subject, historyFile, broker },
+        url: proxy.url,
+        clusterId,
+        subject,
+        historyFile,
+        broker,
         replicas: isCluster ? 3 : 1,
       } as const;
       const childSeed = seed * 7_919 + 1_000 * childIndex;

@@ -314,7 +314,9 @@ describe('a generated AsyncAPI document', () => {
 
 const wrapInDocument = (schema: JsonSchema) => ({ schema, document: { components: { messages: {}, schemas: {} } } });
 const object = (properties: Record<string, JsonSchema>, required = Object.keys(properties)) => ({
-  ...{ type: 'object', properties, required },
+  type: 'object',
+  properties,
+  required,
 });
 
 describe('schema compatibility', () => {
@@ -375,7 +377,7 @@ describe('schema compatibility', () => {
       fc.tuple(leaf, leaf).map((anyOf) => ({ anyOf })),
       fc
         .tuple(leaf, leaf, fc.subarray(['x', 'y']))
-        .map(([x, y, required]) => ({ ...{ type: 'object', properties: { x, y } }, required })),
+        .map(([x, y, required]) => ({ type: 'object', properties: { x, y }, required })),
     );
     const values = fc.oneof(
       fc.constantFrom('a', 'b', 'c', 'd', null, -4, -3, 0, 1.5, 3),

@@ -65,7 +65,9 @@ describe('dead letters written by an earlier release', () => {
 describe('done markers written by an earlier release', () => {
   it('still mark their dead letters as done', () => {
     const messages = [...letters1.slice(0, 4), ...marks1].map((value, index) => ({
-      ...{ sequence: index + 1, storedAt: new Date(0), data: toBytes(value) },
+      sequence: index + 1,
+      storedAt: new Date(0),
+      data: toBytes(value),
     }));
     const markers = messages.map(({ data }) => readMarker(data)).map((done) => done && [done.sequence, done.action]);
     expect(markers).toEqual([undefined, undefined, undefined, undefined, [3, 'replayed'], [4, 'dropped']]);

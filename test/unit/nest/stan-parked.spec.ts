@@ -5,16 +5,19 @@ import { describe, expect, it } from 'vitest';
 async function parkTicket17() {
   const store = new MemoryEventStore();
   const event = {
-    ...{
-      consumer: 'orders',
-      stream: 'ticket',
-      key: '17',
-      version: 1,
-      handler: 'updated',
-      subject: 'ticket',
-      sequence: 1,
-    },
-    ...{ timestampNs: 0, headerText: '', payload: Buffer.from('{}'), parkedAtMs: 0, attempts: 0, notBeforeMs: 0 },
+    consumer: 'orders',
+    stream: 'ticket',
+    key: '17',
+    version: 1,
+    handler: 'updated',
+    subject: 'ticket',
+    sequence: 1,
+    timestampNs: 0,
+    headerText: '',
+    payload: Buffer.from('{}'),
+    parkedAtMs: 0,
+    attempts: 0,
+    notBeforeMs: 0,
   };
   await store.transaction((tx) => store.park(tx, { ...event, lastError: undefined }, 0));
   return new StanParked(store, 'orders');

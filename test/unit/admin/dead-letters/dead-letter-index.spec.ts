@@ -22,7 +22,9 @@ function createQueue(maxEntries = Infinity) {
   };
   const index = new DeadLetterIndex('dead', maxEntries);
   return {
-    ...{ index, driver, stats },
+    index,
+    driver,
+    stats,
     add: (...added: Buffer[]) => {
       for (const data of added)
         messages.push({ sequence: (messages.at(-1)?.sequence ?? 0) + 1, timestampNs: (nowNs += 1e6), data });
@@ -31,8 +33,10 @@ function createQueue(maxEntries = Infinity) {
       (messages = messages.filter(({ sequence }) => !isRemoved(sequence))),
     refresh: async () => {
       await index.refresh(driver, {
-        ...{ events: messages.length, bytes: messages.reduce((sum, { data }) => sum + data.length, 0) },
-        ...{ firstSequence: messages[0]?.sequence ?? 0, lastSequence: messages.at(-1)?.sequence ?? 0 },
+        events: messages.length,
+        bytes: messages.reduce((sum, { data }) => sum + data.length, 0),
+        firstSequence: messages[0]?.sequence ?? 0,
+        lastSequence: messages.at(-1)?.sequence ?? 0,
       });
       return index.entries.map(({ sequence, done }) => (done === undefined ? sequence : `${sequence} ${done.action}`));
     },

@@ -7,11 +7,13 @@ async function replay(subjects: string[], { refused = '', tooLarge = '', stopAft
   const done: number[] = [];
   const markers: unknown[] = [];
   const steps = subjects.map((subject, index) => ({
-    ...{ sequence: index + 1, action: 'replayed' as const },
+    sequence: index + 1,
+    action: 'replayed' as const,
     send: { subject, data: Buffer.from(`event ${index + 1}`) },
   }));
   const error = await takeSteps(steps, {
-    ...{ queue: 'dead', by: 'a@b' },
+    queue: 'dead',
+    by: 'a@b',
     publish: async (subject, data) => {
       const marker = subject === 'dead' ? JSON.parse(data.toString()) : undefined;
       const name = marker === undefined ? data.toString() : `marker ${marker.sequence}`;
@@ -34,7 +36,12 @@ describe('takeSteps', () => {
     expect(log.slice(3)).toEqual(['event 2', 'event 3', 'ack of event 2', 'ack of event 3', 'marker 2', 'marker 3']);
     expect(done).toEqual([1, 2, 3]);
     expect(markers[0]).toEqual({
-      ...{ version: 1, kind: 'done', sequence: 1, action: 'replayed', to: 'a', by: 'a@b' },
+      version: 1,
+      kind: 'done',
+      sequence: 1,
+      action: 'replayed',
+      to: 'a',
+      by: 'a@b',
       at: expect.stringMatching(/^\d{4}-.*Z$/),
     });
   });

@@ -2,8 +2,14 @@ import { describe, expect, it } from 'vitest';
 import { ProgressMonitor } from '../../../../lib/admin/doctor/progress.js';
 
 const fullWindow = {
-  ...{ subject: 'orders', durableName: 'mail', isOffline: false, isStalled: true },
-  ...{ behind: 100, unacked: 2, lastSent: 10, readers: [{ ackWaitMs: 1_000 }] },
+  subject: 'orders',
+  durableName: 'mail',
+  isOffline: false,
+  isStalled: true,
+  behind: 100,
+  unacked: 2,
+  lastSent: 10,
+  readers: [{ ackWaitMs: 1_000 }],
 };
 const onJetStream = { ...fullWindow, isStalled: false, handledUpTo: 8, redelivered: 2, sinceAckMs: 3_000 };
 

@@ -79,8 +79,10 @@ it('reports that losses cannot be detected on a shared stream with limits', () =
   };
   const findRules = (state) =>
     examine({
-      ...{ channels: [{ ...channel, ...state }] as never, unavailable: [] },
-      ...{ deadLetters: new Map<string, number>(), pauses: new Map() },
+      channels: [{ ...channel, ...state }] as never,
+      unavailable: [],
+      deadLetters: new Map<string, number>(),
+      pauses: new Map(),
     }).map(({ severity, rule }) => `${severity} ${rule}`);
   expect(findRules({ isShared: true, limits: { ...noLimits, maxAgeMs: 1_000 } })).toEqual(['info loss-unknown']);
   expect(findRules({ isShared: true, limits: noLimits })).toEqual(['info no-limits']);
@@ -118,13 +120,28 @@ it('does not report a missing outbox heartbeat if the heartbeats cannot be read'
 describe('doctor findings about named services', () => {
   const noLimits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
   const channel = (subject, clientIds = [], more = {}) => ({
-    ...{ subject, events: 1, bytes: 1, firstSequence: 1, lastSequence: 1, limits: noLimits },
+    subject,
+    events: 1,
+    bytes: 1,
+    firstSequence: 1,
+    lastSequence: 1,
+    limits: noLimits,
     subscriptions: clientIds.length === 0 ? [] : [group(clientIds)],
     ...more,
   });
   const group = (clientIds) => ({
-    ...{ subject: '', queueGroup: 'orders', durableName: 'orders', members: 2, isOffline: false, isDurable: true },
-    ...{ behind: 0, unacked: 0, total: 0, lost: 0, lastSent: 1, isStalled: false },
+    subject: '',
+    queueGroup: 'orders',
+    durableName: 'orders',
+    members: 2,
+    isOffline: false,
+    isDurable: true,
+    behind: 0,
+    unacked: 0,
+    total: 0,
+    lost: 0,
+    lastSent: 1,
+    isStalled: false,
     readers: clientIds.map((clientId) => ({ clientId, isOffline: false, maxInFlight: 64, ackWaitMs: 30_000 })),
   });
   const find = (channels, deadLetters = new Map()) =>
@@ -156,8 +173,17 @@ describe('doctor findings about named services', () => {
 describe('findings about a service', () => {
   const limits = { maxEvents: 0, maxBytes: 0, maxAgeMs: 1 };
   const subscription = (queueGroup, more = {}) => ({
-    ...{ subject: 'paid', queueGroup, isDurable: true, isOffline: false, readers: [] },
-    ...{ total: 1, behind: 0, unacked: 1, lost: 0, lastSent: 1, ...more },
+    subject: 'paid',
+    queueGroup,
+    isDurable: true,
+    isOffline: false,
+    readers: [],
+    total: 1,
+    behind: 0,
+    unacked: 1,
+    lost: 0,
+    lastSent: 1,
+    ...more,
   });
   const channel = (subscriptions, more = {}) => ({
     subject: 'paid',

@@ -27,7 +27,10 @@ async function trace({ deadLetters = [], refresh = async () => undefined, isFull
   };
   const session = { channels: async () => source, connect: async () => ({ driver: {} }) };
   const entries = deadLetters.map((fields, index) => ({
-    ...{ sequence: index + 1, storedAt, subject, eventSequence: 1 },
+    sequence: index + 1,
+    storedAt,
+    subject,
+    eventSequence: 1,
     deadLetter: parseDeadLetter(createDeadLetterBytes(fields)),
   }));
   const index = { refresh, isFull, entries, load: (_driver: unknown, wanted: unknown[]) => wanted };

@@ -6,8 +6,12 @@ import { testIo } from '../../../support/test-io.js';
 it('prints only the worst findings of a rule that has thousands, and all findings of other rules', () => {
   const io = testIo();
   const finding = (rule: string, index: number): Finding => ({
-    ...{ severity: 'error', rule, subject: `${rule}.${String(index)}`, service: 'orders' },
-    ...{ finding: 'it is so', remedy: `mend ${String(index)}` },
+    severity: 'error',
+    rule,
+    subject: `${rule}.${String(index)}`,
+    service: 'orders',
+    finding: 'it is so',
+    remedy: `mend ${String(index)}`,
   });
   const many = Array.from({ length: 10_000 }, (_, index) => finding('offline', index));
   printFindings([...many, finding('stalled', 1), finding('stalled', 2)], io);

@@ -71,8 +71,14 @@ describe('server flags', () => {
       '--dir=~/stan',
     ];
     expect(parseFlags([...typed, '-cid', '"shop"'])).toMatchObject({
-      ...{ port: 4_333, heartbeatIntervalMs: 5_000, maxBytes: 67_108_864, maxAgeMs: 86_400_000, debug: true },
-      ...{ store: 'FILE', directory: join(homedir(), 'stan'), clusterId: 'shop' },
+      port: 4_333,
+      heartbeatIntervalMs: 5_000,
+      maxBytes: 67_108_864,
+      maxAgeMs: 86_400_000,
+      debug: true,
+      store: 'FILE',
+      directory: join(homedir(), 'stan'),
+      clusterId: 'shop',
     });
   });
 

@@ -56,7 +56,10 @@ class Service {
     const { clock } = this;
     const instance = { skewMs, problems: new ProblemRegistry(clock), warnings: [] as string[] };
     const stored = new StoredSchedules({
-      ...{ service: 'billing', emptyAfterMs: 0, clock, realTime: clock },
+      service: 'billing',
+      emptyAfterMs: 0,
+      clock,
+      realTime: clock,
       driver: {
         isReady: () => true,
         maxDataBytes: () => 1_000,

@@ -107,7 +107,11 @@ const table: Record<base.StanErrorCode, Row> = {
   },
   STAN_INVALID_PAYLOAD: {
     error: new errors.InvalidPayloadError({
-      ...{ subject: 'order:created', direction: 'receive', sequence: 7, version: 2, cause },
+      subject: 'order:created',
+      direction: 'receive',
+      sequence: 7,
+      version: 2,
+      cause,
       issues: Array.from({ length: 7 }, (_, index) => ({
         path: `items.${String(index)}`,
         message: 'expected a number',
@@ -157,8 +161,11 @@ const table: Record<base.StanErrorCode, Row> = {
   STAN_INCOMPATIBLE_DEPENDENCY: {
     error: new errors.IncompatibleDependencyError(
       {
-        ...{ dependency: 'nats', version: '1.9.0', testedVersion: '1.4.12' },
-        ...{ member: 'Client.sendCommand', expected: 'a function' },
+        dependency: 'nats',
+        version: '1.9.0',
+        testedVersion: '1.4.12',
+        member: 'Client.sendCommand',
+        expected: 'a function',
       },
       { got: undefined, fallback: 'events are sent by its publish()', cause },
     ),

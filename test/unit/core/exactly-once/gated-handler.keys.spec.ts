@@ -5,8 +5,14 @@ import type { InboxOptions, ResolvedVersionOptions } from '../../../../lib/core/
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 
 const message = {
-  ...{ subject: 'ticket:updated', sequence: 7, timestampNs: 1_700_000_000_000_000_000, headerText: '' },
-  ...{ data: Buffer.from('{}'), redelivered: false, redeliveryCount: 0, native: undefined },
+  subject: 'ticket:updated',
+  sequence: 7,
+  timestampNs: 1_700_000_000_000_000_000,
+  headerText: '',
+  data: Buffer.from('{}'),
+  redelivered: false,
+  redeliveryCount: 0,
+  native: undefined,
 };
 const notKeys = [undefined, null, '', 5, 'k'.repeat(201), 'a\0b', '\ud800'];
 
@@ -25,8 +31,13 @@ describe('the entity and version of an event', () => {
     const key = ({ id }: { id: string }) => id;
     const version = ({ n }: { n: number }) => n;
     expect(entity({ key, version }, { id: 'k'.repeat(200), n: 5 })).toEqual({
-      ...{ consumer: 'orders', stream: 'ticket', key: 'k'.repeat(200), version: 5 },
-      ...{ first: 0, mode: 'every', unknownKey: 'first' },
+      consumer: 'orders',
+      stream: 'ticket',
+      key: 'k'.repeat(200),
+      version: 5,
+      first: 0,
+      mode: 'every',
+      unknownKey: 'first',
     });
   });
 

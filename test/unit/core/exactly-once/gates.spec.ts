@@ -62,7 +62,9 @@ class Orders {
   ) {
     const version = { stream: 'ticket', key: ([key]: Event) => key, version: ([, n]: Event) => n, waitMs, gapWarnMs };
     this.handler = {
-      ...{ name, service: 'orders', subject: 'ticket:updated' },
+      name,
+      service: 'orders',
+      subject: 'ticket:updated',
       options: resolveSubscriptionOptions({ version, ...options }, {}, { owner: name }),
       take: (message, source) => {
         if (message.subject !== this.pausedSubject) this.pipeline.take(message, source);
@@ -77,7 +79,10 @@ class Orders {
       },
     };
     const setup = {
-      ...{ store: this.store, clientId: 'orders-1', clock: this.clock, problems: this.problems },
+      store: this.store,
+      clientId: 'orders-1',
+      clock: this.clock,
+      problems: this.problems,
       classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
       emit: (event: object) => void this.events.push({ ...event }),
       storeDeadLetter: (subject: string, deadLetter: object) => {
@@ -88,7 +93,9 @@ class Orders {
     this.counting = new Gates(setup, [this.handler], (error) => void this.sweepFailures.push(error));
     this.pipeline = new DeliveryPipeline({
       ...setup,
-      ...{ options: this.handler.options, service: 'orders', handlerName: name },
+      options: this.handler.options,
+      service: 'orders',
+      handlerName: name,
       decode: ({ data }) => JSON.parse(data.toString()) as unknown,
       handle: this.counting.createGate(this.handler),
       deadLetterRequests: this.requests,
@@ -117,8 +124,13 @@ class Orders {
 
   private createMessage(event: Event, redeliveryCount: number): HandlerDelivery['message'] {
     return {
-      ...{ subject: 'ticket:updated', sequence: event[1] + 1, timestampNs: 1, headerText: '' },
-      ...{ data: Buffer.from(JSON.stringify(event)), redelivered: redeliveryCount > 0, redeliveryCount },
+      subject: 'ticket:updated',
+      sequence: event[1] + 1,
+      timestampNs: 1,
+      headerText: '',
+      data: Buffer.from(JSON.stringify(event)),
+      redelivered: redeliveryCount > 0,
+      redeliveryCount,
       native: undefined,
     };
   }
@@ -161,8 +173,18 @@ const rules = {
 /** Version 1 of a ticket, parked by a process that died after version 0 was applied. */
 async function leaveDue(store: Store, key: string, subject: string): Promise<void> {
   const event = {
-    ...{ ...rules, key, version: 1, handler: 'Tickets.updated', subject, sequence: 2, timestampNs: 1, headerText: '' },
-    ...{ payload: Buffer.from(JSON.stringify([key, 1])), parkedAtMs: 1, attempts: 0, notBeforeMs: 0 },
+    ...rules,
+    key,
+    version: 1,
+    handler: 'Tickets.updated',
+    subject,
+    sequence: 2,
+    timestampNs: 1,
+    headerText: '',
+    payload: Buffer.from(JSON.stringify([key, 1])),
+    parkedAtMs: 1,
+    attempts: 0,
+    notBeforeMs: 0,
     lastError: undefined,
   };
   await store.transaction((tx) => store.park(tx, event, 0));

@@ -5,8 +5,14 @@ import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js'
 describe('the run count of a redelivered event', () => {
   const handler = { service: 'orders', subject: 'order:placed' };
   const sent = (redeliveryCount: number, sequence = 7) => ({
-    ...{ subject: 'order:placed', sequence, timestampNs: 1, headerText: '', data: Buffer.alloc(0) },
-    ...{ redelivered: redeliveryCount > 0, redeliveryCount, native: undefined },
+    subject: 'order:placed',
+    sequence,
+    timestampNs: 1,
+    headerText: '',
+    data: Buffer.alloc(0),
+    redelivered: redeliveryCount > 0,
+    redeliveryCount,
+    native: undefined,
   });
 
   it('includes a failed first run, and later runs that crashed any instance', async () => {

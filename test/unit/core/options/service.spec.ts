@@ -7,7 +7,10 @@ const queue = { queueGroup: 'orders', durableName: 'orders', startAt: 'first' };
 it('a service gives its handlers a durable queue, retries, a delivery limit and dead letters', () => {
   expect(serviceDefaults(server, 'tickets', {})).toEqual({
     ...queue,
-    ...{ retry: {}, maxDeliveries: 10, sparesOutages: true, deadLetter: { subject: 'orders:dead' } },
+    retry: {},
+    maxDeliveries: 10,
+    sparesOutages: true,
+    deadLetter: { subject: 'orders:dead' },
   });
   expect(serviceDefaults({ service: undefined, subscription: {} }, 'tickets', {})).toEqual({});
 });

@@ -56,8 +56,15 @@ function createFixture() {
   };
   const add = (id: string, over = {}) =>
     table.add(undefined as never, {
-      ...{ id, subject: 'orders', key: undefined, headerText: id, payload: Buffer.from('{}') },
-      ...{ ttlMs: undefined, addedAtMs: clock.nowMs(), dueAtMs: undefined, ...over },
+      id,
+      subject: 'orders',
+      key: undefined,
+      headerText: id,
+      payload: Buffer.from('{}'),
+      ttlMs: undefined,
+      addedAtMs: clock.nowMs(),
+      dueAtMs: undefined,
+      ...over,
     });
   const settle = (id: string, error?: Error) => {
     const index = inFlight.findIndex((publish) => publish.id === id);

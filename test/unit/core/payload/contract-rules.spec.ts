@@ -338,7 +338,10 @@ describe('a contract', () => {
 
     it('leaves a newer version to a process that supports it', async () => {
       await expect(contract.read('x', { schemaVersion: 4 })).rejects.toMatchObject({
-        ...{ code: 'STAN_NEWER_EVENT_VERSION', received: 4, newest: 3, retryable: true },
+        code: 'STAN_NEWER_EVENT_VERSION',
+        received: 4,
+        newest: 3,
+        retryable: true,
       });
     });
 
@@ -350,7 +353,9 @@ describe('a contract', () => {
         }),
       });
       await expect(failing.read('x', { name: 'opera' })).rejects.toMatchObject({
-        ...{ code: 'STAN_INVALID_PAYLOAD', cause: thrown, version: 2 },
+        code: 'STAN_INVALID_PAYLOAD',
+        cause: thrown,
+        version: 2,
       });
       const wrong = defineEvents({ x: firstVersion(v1).next(v2, () => ({ title: 5 }) as never) });
       expect(await getIssues(wrong.read('x', { name: 'opera' }))).toEqual(['title']);
@@ -380,7 +385,8 @@ describe('a contract', () => {
     const some = shop.pick('order:created');
     expect(some.subjects).toEqual(['order:created']);
     await expect(some.check('order:create' as never, {} as never)).rejects.toMatchObject({
-      ...{ code: 'STAN_SUBJECT_NOT_IN_CONTRACT', nearest: 'order:created' },
+      code: 'STAN_SUBJECT_NOT_IN_CONTRACT',
+      nearest: 'order:created',
     });
     expect(() => shop.pick('order:creates' as never)).toThrow(/did you mean "order:created"/);
     expect(() => shop.EventPattern('toString' as never)).toThrow(/not a subject/);
@@ -412,7 +418,8 @@ describe('a contract', () => {
     } as const;
     for (const schema of [throwing, rejecting])
       await expect(defineEvents({ x: schema as never }).check('x', {} as never)).rejects.toMatchObject({
-        ...{ code: 'STAN_INVALID_PAYLOAD', issues: [{ message: expect.stringContaining('broken') as string }] },
+        code: 'STAN_INVALID_PAYLOAD',
+        issues: [{ message: expect.stringContaining('broken') as string }],
       });
   });
 

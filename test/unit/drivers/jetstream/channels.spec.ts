@@ -11,8 +11,12 @@ import { testIo } from '../../../support/test-io.js';
 const state = { messages: 3, bytes: 300, first_seq: 1, last_seq: 3, consumer_count: 1 };
 const streamInfo = (name: string) => ({ config: { name, subjects: [name] }, state });
 const consumerInfo = (name: string, filter: string) => ({
-  ...{ name, config: { filter_subject: filter, ack_wait: 30e9, max_ack_pending: 10 } },
-  ...{ delivered: { stream_seq: 1 }, num_pending: 2, num_ack_pending: 0, num_waiting: 0 },
+  name,
+  config: { filter_subject: filter, ack_wait: 30e9, max_ack_pending: 10 },
+  delivered: { stream_seq: 1 },
+  num_pending: 2,
+  num_ack_pending: 0,
+  num_waiting: 0,
 });
 
 interface Cluster {

@@ -34,7 +34,11 @@ const withStream =
 
 async function createClient(nats: ScriptedNats, options: object = {}): Promise<ClientStan> {
   const client = new ClientStan({
-    ...{ clientId: 'tickets', servers: nats.url, driver: jetstream(), connectTimeoutMs: 300, drainTimeoutMs: 100 },
+    clientId: 'tickets',
+    servers: nats.url,
+    driver: jetstream(),
+    connectTimeoutMs: 300,
+    drainTimeoutMs: 100,
     ...options,
   });
   cleanUpAfterTest(() => client.close());
@@ -149,7 +153,9 @@ describe('publishing', () => {
     const error = { code: 503, err_code: 10_077, description: 'maximum messages exceeded' };
     const nats = await ScriptedNats.start(withStream((publish) => (isPublish(publish) ? { error } : undefined)));
     await expect((await createClient(nats)).emitAsync('orders', 1)).rejects.toMatchObject({
-      ...{ code: 'STAN_PUBLISH_REFUSED', retryable: false, mayBeStored: false },
+      code: 'STAN_PUBLISH_REFUSED',
+      retryable: false,
+      mayBeStored: false,
       message: expect.stringContaining('maximum messages exceeded') as string,
     });
   });
@@ -383,7 +389,8 @@ describe('connecting', () => {
   it('immediately rejects a server that is too old, and names the required version', async () => {
     const nats = await ScriptedNats.start(() => undefined, { version: '2.9.24' });
     await expect(createClient(nats)).rejects.toMatchObject({
-      ...{ code: 'STAN_CONNECT_FAILED', retryable: false },
+      code: 'STAN_CONNECT_FAILED',
+      retryable: false,
       message: expect.stringMatching(/nats-server 2\.9\.24 is too old.*2\.10 or newer/) as string,
     });
   });

@@ -43,7 +43,9 @@ describe('the reconnect delay', () => {
     });
     const proxy = await startTcpProxy(() => Number(new URL(nats.url).port));
     const client = new ClientStan({
-      ...{ clientId: 'tickets', servers: proxy.url, driver: jetstream() },
+      clientId: 'tickets',
+      servers: proxy.url,
+      driver: jetstream(),
       reconnect: { initialDelayMs: 20, maxDelayMs: 600_000 },
     });
     cleanUpAfterTest(() => client.close());

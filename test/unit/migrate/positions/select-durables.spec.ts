@@ -2,10 +2,16 @@ import { describe, expect, it } from 'vitest';
 import { selectDurables } from '../../../../lib/migrate/positions/select-durables.js';
 
 const group = (name: string, channel: string, durableName = name) => ({
-  ...{ channel, durableName, queueGroup: name, clientId: undefined },
+  channel,
+  durableName,
+  queueGroup: name,
+  clientId: undefined,
 });
 const plain = (durableName: string, clientId: string) => ({
-  ...{ channel: 'ticket:created', durableName, queueGroup: undefined, clientId },
+  channel: 'ticket:created',
+  durableName,
+  queueGroup: undefined,
+  clientId,
 });
 
 const orders = [

@@ -4,19 +4,26 @@ import { listDurables, lookUpDurable, assertStopped } from '../../../../lib/migr
 import type { StanMonitoring } from '../../../../lib/stan-monitoring/index.js';
 
 const row = (given: Partial<Subscriptionz>): Subscriptionz => ({
-  ...{
-    client_id: 'orders-0',
-    inbox: 'i',
-    ack_inbox: `a-${String(given.client_id)}`,
-    is_durable: true,
-    is_offline: false,
-  },
-  ...{ max_inflight: 16, ack_wait: 30, last_sent: 0, pending_count: 0, is_stalled: false },
+  client_id: 'orders-0',
+  inbox: 'i',
+  ack_inbox: `a-${String(given.client_id)}`,
+  is_durable: true,
+  is_offline: false,
+  max_inflight: 16,
+  ack_wait: 30,
+  last_sent: 0,
+  pending_count: 0,
+  is_stalled: false,
   ...given,
 });
 
 const channel = (...subscriptions: Subscriptionz[]): Channelz => ({
-  ...{ name: 'ticket:created', msgs: 10, bytes: 100, first_seq: 1, last_seq: 10, subs_count: subscriptions.length },
+  name: 'ticket:created',
+  msgs: 10,
+  bytes: 100,
+  first_seq: 1,
+  last_seq: 10,
+  subs_count: subscriptions.length,
   subscriptions,
 });
 
@@ -33,16 +40,35 @@ describe('the durables of a channel', () => {
     const limits = { ackWaitMs: 30_000, maxInFlight: 16 };
     expect(found).toEqual([
       {
-        ...{ channel: 'ticket:created', durableName: 'orders', queueGroup: 'orders', clientId: undefined },
-        ...{ lastSent: 9, pendingCount: 3, members: ['orders-0', 'orders-1'], ackWaitMs: 30_000, maxInFlight: 32 },
+        channel: 'ticket:created',
+        durableName: 'orders',
+        queueGroup: 'orders',
+        clientId: undefined,
+        lastSent: 9,
+        pendingCount: 3,
+        members: ['orders-0', 'orders-1'],
+        ackWaitMs: 30_000,
+        maxInFlight: 32,
       },
       {
-        ...{ channel: 'ticket:created', durableName: 'billing', queueGroup: undefined, clientId: 'billing-0' },
-        ...{ lastSent: 4, pendingCount: 0, members: [], ...limits },
+        channel: 'ticket:created',
+        durableName: 'billing',
+        queueGroup: undefined,
+        clientId: 'billing-0',
+        lastSent: 4,
+        pendingCount: 0,
+        members: [],
+        ...limits,
       },
       {
-        ...{ channel: 'ticket:created', durableName: 'billing', queueGroup: undefined, clientId: 'billing-1' },
-        ...{ lastSent: 0, pendingCount: 0, members: ['billing-1'], ...limits },
+        channel: 'ticket:created',
+        durableName: 'billing',
+        queueGroup: undefined,
+        clientId: 'billing-1',
+        lastSent: 0,
+        pendingCount: 0,
+        members: ['billing-1'],
+        ...limits,
       },
     ]);
   });

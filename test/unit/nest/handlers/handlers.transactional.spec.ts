@@ -15,7 +15,11 @@ function handler(
   over: Partial<SubscribableHandler> = {},
 ): SubscribableHandler {
   return {
-    ...{ name, formerNames: [], service: 'orders', hasStableService: true, subject: `ticket:${name}` },
+    name,
+    formerNames: [],
+    service: 'orders',
+    hasStableService: true,
+    subject: `ticket:${name}`,
     callback: () => Promise.resolve(),
     options: resolveSubscriptionOptions(options, {}, { owner: name }),
     contract: undefined,

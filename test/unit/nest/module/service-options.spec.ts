@@ -60,7 +60,8 @@ describe('the settings of a service', () => {
     const id = (server.clientId as () => string)();
     expect((client.clientId as () => string)()).toBe(`${id}-publisher`);
     expect(await within({}, { clientId: 'orders-7' })).toMatchObject({
-      ...{ server: { clientId: 'orders-7' }, client: { clientId: 'orders-7-publisher' } },
+      server: { clientId: 'orders-7' },
+      client: { clientId: 'orders-7-publisher' },
     });
   });
 

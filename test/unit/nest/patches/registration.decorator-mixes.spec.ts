@@ -305,8 +305,15 @@ describe('a replayed dead letter', () => {
 
   const deadLetterFor = (handler: string, subject: string) =>
     JSON.stringify({
-      ...{ version: 1, subject, sequence: 41, deliveries: 1, handler, service: 'orders-0', clientId: 'orders-0' },
-      ...{ timestamp: '2026-01-01T00:00:00.000Z', failedAt: '2026-01-01T00:00:00.000Z' },
+      version: 1,
+      subject,
+      sequence: 41,
+      deliveries: 1,
+      handler,
+      service: 'orders-0',
+      clientId: 'orders-0',
+      timestamp: '2026-01-01T00:00:00.000Z',
+      failedAt: '2026-01-01T00:00:00.000Z',
       error: { name: 'Error', message: 'no' },
       payload: { encoding: 'utf8', data: '7' },
     });

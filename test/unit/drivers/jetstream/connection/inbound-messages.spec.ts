@@ -22,7 +22,12 @@ function start(received: Received): { protocol: ClientProtocol; messages: JetStr
     },
   };
   const protocol: ClientProtocol = {
-    ...{ parser, info: { headers: true, max_payload: 1_048_576 }, outMsgs: 0, outBytes: 0, inMsgs: 0, inBytes: 0 },
+    parser,
+    info: { headers: true, max_payload: 1_048_576 },
+    outMsgs: 0,
+    outBytes: 0,
+    inMsgs: 0,
+    inBytes: 0,
     sendCommand: () => undefined,
   };
   const messages = new JetStreamInboundMessages(protocol, systemClock);

@@ -15,13 +15,22 @@ function setUp() {
   const deleted: number[] = [];
   const nothing = () => undefined;
   const requests = {
-    ...{ isOpen: () => true, isRequesting: () => false, unackedCount: () => 1, listUnacked: () => unacked },
-    ...{ pullIfIdle: nothing, sendPull: nothing, msSinceLastPull: () => 0 },
+    isOpen: () => true,
+    isRequesting: () => false,
+    unackedCount: () => 1,
+    listUnacked: () => unacked,
+    pullIfIdle: nothing,
+    sendPull: nothing,
+    msSinceLastPull: () => 0,
     setPolicy: ({ maxBatch }) => void (seen.maxBatch = maxBatch),
     settled: ({ sequence }: PinnedMessage) => void seen.dropped.push(sequence),
   } as unknown as PullRequests;
   const client = new PinnedClient({
-    ...{ clock, requests, ackWaitMs, onPinLost: nothing, onUnpinnedDelivery: nothing },
+    clock,
+    requests,
+    ackWaitMs,
+    onPinLost: nothing,
+    onUnpinnedDelivery: nothing,
     consumerInfo: () => new Promise((resolve) => infoRequests.push(resolve)),
     deliver: ({ sequence }) => void seen.begun.push(sequence),
     isDeleted: async (sequence) => deleted.includes(sequence),

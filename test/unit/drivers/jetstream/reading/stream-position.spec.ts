@@ -22,7 +22,9 @@ interface Position {
 function consumer({ sent, acked = sent, made = created, after }: Position): ConsumerInfo {
   return {
     config: { metadata: { ...(after !== undefined && { 'nestjs-stan.after': after }) } },
-    ...{ created: made, delivered: { stream_seq: sent, consumer_seq: sent }, ack_floor: { stream_seq: acked } },
+    created: made,
+    delivered: { stream_seq: sent, consumer_seq: sent },
+    ack_floor: { stream_seq: acked },
   } as unknown as ConsumerInfo;
 }
 
