@@ -50,14 +50,9 @@ module.exports = {
       to: { circular: true },
     },
     { name: 'not-to-unresolvable', severity: 'error', from: {}, to: { couldNotResolve: true } },
-    only(
-      'errors-import-nothing',
-      { path: folder('core/errors') },
-      [folder('core/errors')],
-      'core/errors is the ground floor',
-    ),
+    only('core/util', { path: folder('core/util') }, [folder('core/util')]),
     ...inCore([
-      ['util', []],
+      ['errors', []],
       ['reports', []],
       ['store', ['reports']],
       ['options', ['reports', 'store']],

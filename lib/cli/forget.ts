@@ -1,7 +1,8 @@
 import { describeKeptReplay } from '../admin/forget.js';
 import type { ForgetResult } from '../admin/index.js';
-import { listed, plural } from '../core/errors/describe.js';
+import { listed } from '../core/errors/describe.js';
 import { parseText } from '../core/options/parse-settings.js';
+import { formatCount } from '../core/util/format.js';
 import { withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printMessage, UsageError } from './shared/cli-io.js';
@@ -67,7 +68,7 @@ const columns = [{ title: 'CHANNEL' }, { title: 'DURABLE' }, { title: 'TO HANDLE
 
 async function ask(io: CliIo, service: string, { durables, records }: ForgetResult): Promise<void> {
   const total = durables.reduce((sum, one) => sum + one.total, 0);
-  const loss = total === 0 ? '' : `, and never handle ${plural(total, 'event')}`;
+  const loss = total === 0 ? '' : `, and never handle ${formatCount(total, 'event')}`;
   const question =
     records === undefined
       ? `Forget "${service}" on these channels${loss}?`
@@ -78,6 +79,10 @@ async function ask(io: CliIo, service: string, { durables, records }: ForgetResu
 }
 
 function formatCounts({ versions, inbox, parked, runs }: NonNullable<ForgetResult['records']>): string {
-  const counts = [plural(versions, 'version'), plural(inbox, 'inbox id'), plural(parked, 'parked event')];
-  return [...counts, ...(runs === 0 ? [] : [plural(runs, 'run record')])].join(', ');
+  const counts = [
+    formatCount(versions, 'version'),
+    formatCount(inbox, 'inbox id'),
+    formatCount(parked, 'parked event'),
+  ];
+  return [...counts, ...(runs === 0 ? [] : [formatCount(runs, 'run record')])].join(', ');
 }

@@ -4,10 +4,9 @@ import { StanAdmin } from '../admin/index.js';
 import type { OutboxDiscardAllRequest, OutboxItem, OutboxRequest, StanAdminOutbox } from '../admin/index.js';
 import { formatAge } from '../admin/shared/format.js';
 import { formatPayload } from '../admin/shared/payload.js';
-import { plural } from '../core/errors/describe.js';
 import { printable } from '../core/errors/printable.js';
 import { parseText } from '../core/options/parse-settings.js';
-import { formatBytes } from '../core/util/format.js';
+import { formatBytes, formatCount } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';
 import { acceptConnectionFlags } from './shared/connection.js';
@@ -44,7 +43,7 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
     (id: string | undefined, flags: OutboxFlags) =>
       run(flags, async (outbox) => {
         const { done } = await outbox.retry({ service: flags.service, subject: flags.subject, id });
-        printLine(io.stdout, done === 0 ? 'no event is refused' : `retrying ${plural(done, 'event')}`);
+        printLine(io.stdout, done === 0 ? 'no event is refused' : `retrying ${formatCount(done, 'event')}`);
       }),
   );
 
@@ -131,7 +130,7 @@ async function discardSubject(
     return askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
   };
   const { done } = await outbox.discardAll({ ...request, confirm: isConfirmed ? undefined : confirm });
-  printMessage(io.stdout, `discarded ${plural(done, 'event')} on ${request.subject}`);
+  printMessage(io.stdout, `discarded ${formatCount(done, 'event')} on ${request.subject}`);
 }
 
 async function askToDiscard(question: string, io: CliIo): Promise<void> {

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { RetryItem, RetryRequest } from '../admin/index.js';
 import { formatAge } from '../admin/shared/format.js';
-import { plural } from '../core/errors/describe.js';
+import { formatCount } from '../core/util/format.js';
 import { printUnavailable, printWarnings, withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';
@@ -53,7 +53,7 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
         throw new CommandError('select events by their sequences, --subject or --key, or add --all');
       const { done, warnings } = await withAdmin(flags, io, (admin) => admin.retries[method](request));
       printWarnings(io, warnings);
-      printLine(io.stdout, `${plural(done, 'event')} ${outcome}`);
+      printLine(io.stdout, `${formatCount(done, 'event')} ${outcome}`);
     });
   };
   addAction('retry', 'make their next attempt due now', 'retry', 'will be retried now');

@@ -10,7 +10,6 @@ import {
   NotConnectedError,
   StanClosedError,
 } from '../core/errors/connection.js';
-import { plural } from '../core/errors/describe.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
 import { GuardedTelemetry, getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
@@ -25,6 +24,7 @@ import { Publisher } from '../core/publishing/publisher.js';
 import { backoffDelayMs } from '../core/util/backoff.js';
 import { isDoneWithin, systemClock } from '../core/util/clock.js';
 import type { ClockTimer } from '../core/util/clock.js';
+import { formatCount } from '../core/util/format.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { ClientConnection } from './client/client-connection.js';
@@ -389,7 +389,8 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   private warnOfUndrained(timeoutMs: number): void {
     const [publishes, requests] = [this.pending().count, this.connection?.requests?.openCount ?? 0];
     if (publishes > 0 || requests === 0) this.logger.warn(new DrainTimeoutError(timeoutMs, 0, publishes).message);
-    if (requests > 0) this.logger.warn(`not drained within ${timeoutMs} ms: ${plural(requests, 'request')} still open`);
+    if (requests > 0)
+      this.logger.warn(`not drained within ${timeoutMs} ms: ${formatCount(requests, 'request')} still open`);
   }
 
   private async drain(): Promise<void> {

@@ -4,7 +4,6 @@ import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
-import { plural } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { getQueriedCluster, serveFailingEvents } from '../core/instances/instance-query.js';
 import type { ReportedProblem, RunningInstance } from '../core/instances/instance-query.js';
@@ -17,6 +16,7 @@ import type { ParkedStream } from '../core/store/event-store.js';
 import { waitForPrepare } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
 import type { Clock } from '../core/util/clock.js';
+import { formatCount } from '../core/util/format.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { Diagnostics } from './diagnostics/diagnostics.js';
@@ -176,7 +176,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   private listReportedProblems(): ReportedProblem[] {
     const { client, outbox } = this.healthSources;
     const gaps = this.openGapCount();
-    const gap = `${plural(gaps, 'entity misses', 'entities miss')} a version, so later events are parked`;
+    const gap = `${formatCount(gaps, 'entity misses', 'entities miss')} a version, so later events are parked`;
     return [
       ...[...new Set([...this.problems(), ...(client?.problems() ?? [])])].map((text) => ({ text })),
       ...(outbox?.problems() ?? []).map((text) => ({ text, kind: 'outbox' as const })),
@@ -213,7 +213,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     await driver.connect();
 
     const { clientId } = this.options.connection;
-    const handlers = plural(eventHandlers.length + requestHandlers.length, 'handler');
+    const handlers = formatCount(eventHandlers.length + requestHandlers.length, 'handler');
     this.serverEvents.log.log(`connected as "${clientId}", subscribing ${handlers}`);
     // Before the slower steps: health is already up, so a deploy may stop the old instance, and requests are not stored.
     await requests?.start();

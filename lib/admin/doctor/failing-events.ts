@@ -1,10 +1,10 @@
-import { plural } from '../../core/errors/describe.js';
 import { deadLetterCommand, formatShellOption } from '../../core/errors/shell-command.js';
 import { longFailureMs, maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
 import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import { formatCount } from '../../core/util/format.js';
 import { findControl } from '../pauses/control-channel.js';
 import { formatAge } from '../shared/format.js';
 import { findProblems, splitProblem } from './reported-problems.js';
@@ -14,7 +14,7 @@ import type { Observation, Snapshot } from './snapshot.js';
 export function checkFailing(snapshot: Snapshot): Observation[] {
   return groupEvents(snapshot, (event) => getKind(event) === 'exhausted').map((events) => {
     const [{ sequence, deliveries, error }] = events;
-    const finding = `event ${sequence} is past maxDeliveries and still unacked after ${plural(deliveries, 'delivery', 'deliveries')} (${error})`;
+    const finding = `event ${sequence} is past maxDeliveries and still unacked after ${formatCount(deliveries, 'delivery', 'deliveries')} (${error})`;
     return toObservation(events, finding + describeOthers(events, 'so are'), adviseOnFailure(snapshot, events[0]));
   });
 }
@@ -29,7 +29,7 @@ export function checkRetrying(snapshot: Snapshot): Observation[] {
     const count = Math.max(length, countFailing(snapshot, service, pattern));
     const finding =
       forMs === undefined
-        ? `${plural(count, 'event waits', 'events wait')} for another attempt (${error})`
+        ? `${formatCount(count, 'event waits', 'events wait')} for another attempt (${error})`
         : `event ${sequence} has been failing for ${formatAge(forMs)} (${error})${describeOthers(events, 'so have')}`;
     return toObservation(events, finding, adviseOnFailure(snapshot, events[0]));
   });
@@ -58,7 +58,7 @@ export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): 
   const blocking = reported.filter(({ isStalled }) => isStalled === true);
   const hanging = blocking.find(({ state }) => state === 'hanging');
   const [failing] = blocking;
-  const start = `it makes no progress, with ${plural(total, 'event')} to handle`;
+  const start = `it makes no progress, with ${formatCount(total, 'event')} to handle`;
   if (hanging !== undefined)
     return {
       finding: `${start}: ${describeHanging(hanging)}`,
@@ -83,7 +83,7 @@ export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): 
     return { ...splitProblem(stall.text, 'read its log'), weight: total, ...(named !== undefined && toEvent(named)) };
   if (snapshot.stuck?.has(subscription) !== true) return undefined;
   return {
-    finding: `it gets nothing new: ${plural(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,
+    finding: `it gets nothing new: ${formatCount(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,
     weight: total,
     remedy: 'its handlers fail or are too slow: read its log; set maxDeliveries and deadLetter',
   };

@@ -11,8 +11,7 @@ export function checkHealth(snapshot: Snapshot): Observation[] {
   for (const { services, clientId = 'the instance', problems = [] } of snapshot.instances ?? []) {
     for (const problem of problems) {
       const { service = services[0] ?? clientId, subject, text } = problem;
-      // Instances report the same problem with different counts and times.
-      const key = JSON.stringify([service, text.replace(/\b\d+\b(?![^"\s]*")/g, '')]);
+      const key = JSON.stringify([service, text.replace(countsAndDurations, '')]);
       if (found.has(key) || isReportedElsewhere(snapshot, problem, service)) continue;
       const where = { service, ...(subject !== undefined && { subject }) };
       found.set(key, { ...where, ...splitProblem(text, `read the log of "${clientId}"`) });
@@ -53,3 +52,6 @@ function isReportedElsewhere(snapshot: Snapshot, { kind, subject, text }: Report
   if (kind === 'gap') return parked.some(({ consumer }) => consumer === service);
   return delayed.some(({ error }) => text.includes(error.message));
 }
+
+/** Instances report the same problem with different figures, such as `1,200` or `3m 5s`. Quoted names keep their digits. */
+const countsAndDurations = /\b\d+(?:,\d{3})*(?:[dhms](?: \d+[hms])?)?\b(?![^"\s]*")/g;

@@ -1,10 +1,9 @@
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
-import { plural } from '../../core/errors/describe.js';
 import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
 import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
-import { formatBytes } from '../../core/util/format.js';
+import { formatBytes, formatCount, formatNumber } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';
@@ -188,7 +187,9 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       lost > 0
         ? {
             finding:
-              lost === 1 ? '1 event was dropped before it was sent' : `${lost} events were dropped before it got them`,
+              lost === 1
+                ? '1 event was dropped before it was sent'
+                : `${formatNumber(lost)} events were dropped before it got them`,
             weight: lost,
             remedy: 'the channel exceeded its limits: raise max_msgs, max_bytes or max_age, or handle faster',
           }
@@ -207,7 +208,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       if (!isDurable || behind === 0 || share < nearLimit || lastSent >= oldest) return undefined;
       return {
         weight: behind,
-        finding: `it is ${plural(behind, 'event')} behind, and the channel is at ${percent(share)} of its limit`,
+        finding: `it is ${formatCount(behind, 'event')} behind, and the channel is at ${percent(share)} of its limit`,
         remedy: 'raise the limit now, then let the service catch up',
         advice: `raise ${limit} now, then let the service catch up`,
       };
@@ -274,7 +275,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       const growth = bytesPerDay === undefined ? '' : `, and grows by ${formatBytes(bytesPerDay)} a day`;
       const others =
         unlimited.length > 1
-          ? `; ${plural(unlimited.length - 1, 'more stream has', 'more streams have')} no limits`
+          ? `; ${formatCount(unlimited.length - 1, 'more stream has', 'more streams have')} no limits`
           : '';
       const remedy = 'if old events may be dropped, give it a max_age or max_bytes before the disk is full';
       return [{ subject, finding: `its stream keeps every event${growth}${others}`, remedy }];
@@ -332,7 +333,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       const moved = ' if it has moved to JetStream ("nestjs-stan migrate status"), start nothing here;';
       return {
         weight: subscription.total,
-        finding: `it is offline, with ${plural(subscription.total, 'event')} to handle`,
+        finding: `it is offline, with ${formatCount(subscription.total, 'event')} to handle`,
         remedy:
           `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
           `otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
@@ -373,7 +374,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       if (!isAbandoned(snapshot, subscription) || newName === undefined) return undefined;
       return {
         weight: total,
-        finding: `its ${plural(total, 'event')} ${total === 1 ? 'is' : 'are'} not handled by "${newName}"`,
+        finding: `its ${formatCount(total, 'event')} ${total === 1 ? 'is' : 'are'} not handled by "${newName}"`,
         remedy:
           'a new queue group or durable name starts a position of its own: go back to the old name until it is empty',
       };
@@ -391,14 +392,14 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       if (!isPausedInBroker(snapshot, subscription))
         return {
           weight: total,
-          finding: `it is paused by the service itself, with ${plural(total, 'event')} to handle`,
+          finding: `it is paused by the service itself, with ${formatCount(total, 'event')} to handle`,
           remedy: 'only the service can end this pause: have it call resume() on its server, or restart it',
         };
       const by = pause === undefined ? '' : ` by ${pause.by}`;
       const until = pause?.until === undefined ? '' : ` until ${formatTime(pause.until)}`;
       return {
         weight: total,
-        finding: `it is paused${by}${until}, with ${plural(total, 'event')} to handle`,
+        finding: `it is paused${by}${until}, with ${formatCount(total, 'event')} to handle`,
         remedy: resumeCommand(subject, service, getServiceFlags(snapshot, service)),
         advice: 'resume it when the cause of the pause is fixed',
       };
@@ -489,7 +490,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         return undefined;
       return {
         weight: subscription.total,
-        finding: `it has ${plural(subscription.total, 'event')} to handle, and about ${Math.ceil(perSecond * 60)} more each minute`,
+        finding: `it has ${formatCount(subscription.total, 'event')} to handle, and about ${formatNumber(Math.ceil(perSecond * 60))} more each minute`,
         remedy: 'events arrive faster than they are handled: add instances, or raise concurrency or the rate limit',
       };
     }),
@@ -539,7 +540,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         when(open > 0, {
           subject,
           weight: open,
-          finding: plural(open, 'open dead letter'),
+          finding: formatCount(open, 'open dead letter'),
           remedy: ['nestjs-stan dead-letters list', formatShellOption('subject', subject), ...typedFlags].join(' '),
           advice: 'fix the cause, then replay them',
         }),
@@ -669,7 +670,7 @@ function getUsage({ events, bytes, limits, stream }: LimitedChannel): { share: n
   const bySize = limits.maxBytes > 0 ? bytes / limits.maxBytes : 0;
   const where = stream === undefined ? "in the server's store_limits" : `of the stream "${stream}"`;
   return byCount >= bySize
-    ? { share: byCount, what: plural(events, 'event'), limit: `max_msgs ${where}` }
+    ? { share: byCount, what: formatCount(events, 'event'), limit: `max_msgs ${where}` }
     : { share: bySize, what: formatBytes(bytes), limit: `max_bytes ${where}` };
 }
 

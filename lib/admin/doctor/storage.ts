@@ -1,6 +1,5 @@
-import { plural } from '../../core/errors/describe.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
-import { formatBytes } from '../../core/util/format.js';
+import { formatBytes, formatCount } from '../../core/util/format.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isForbidden, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
@@ -33,7 +32,9 @@ export class StorageMonitor {
       return { full, unchecked: "the account's storage: the user may not request $JS.API.INFO" };
     if (servers.length > 0) {
       const missing = Math.max(...servers.map((one) => one.meta_cluster?.cluster_size ?? 0)) - servers.length;
-      return missing > 0 ? { full, unchecked: `the storage of ${plural(missing, 'server')} of the cluster` } : { full };
+      return missing > 0
+        ? { full, unchecked: `the storage of ${formatCount(missing, 'server')} of the cluster` }
+        : { full };
     }
     // Behind a leaf node, only the streams show a cluster.
     if (info?.cluster !== undefined || channels.some(({ replicas }) => replicas !== undefined))

@@ -1,8 +1,8 @@
-import { plural } from '../../core/errors/describe.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
 import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
 import { formatAge } from '../shared/format.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
@@ -12,7 +12,7 @@ export function checkRefusedOutbox(snapshot: Snapshot): Observation[] {
     .filter(({ refused }) => refused > 0)
     .map(({ service, refused, waiting, error = 'none' }) => ({
       service,
-      finding: `the outbox has ${plural(refused, 'refused event')} and ${waiting} waiting; the oldest refusal: ${error}`,
+      finding: `the outbox has ${formatCount(refused, 'refused event')} and ${formatNumber(waiting)} waiting; the oldest refusal: ${error}`,
       ...withListCommand('fix the cause, or discard the event', snapshot, service),
     }));
 }
@@ -23,7 +23,7 @@ export function checkStalledOutbox(snapshot: Snapshot): Observation[] {
     .filter(({ refused, oldestMs }) => refused === 0 && oldestMs > maxOutboxAgeMs)
     .map(({ service, waiting, oldestMs }) => ({
       service,
-      finding: `${waiting === 1 ? 'an event' : `the oldest of ${waiting} events`} in the outbox has waited for ${formatAge(oldestMs)}`,
+      finding: `${waiting === 1 ? 'an event' : `the oldest of ${formatCount(waiting, 'event')}`} in the outbox has waited for ${formatAge(oldestMs)}`,
       ...withListCommand('check that the service is running and can reach the broker', snapshot, service),
     }));
 }
@@ -43,7 +43,7 @@ function describeUnserved(snapshot: Snapshot, state: 'stopped' | undefined, caus
     .filter(({ relay }) => relay === state)
     .map(({ service, waiting, refused, later }) => ({
       service,
-      finding: `the outbox has ${plural(waiting + refused + later, 'event')} (${later} delayed), but ${cause}`,
+      finding: `the outbox has ${formatCount(waiting + refused + later, 'event')} (${formatNumber(later)} delayed), but ${cause}`,
       ...withListCommand(renameAdvice, snapshot, service),
     }));
 }
@@ -74,7 +74,7 @@ export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
         service: consumer,
         subject,
         weight: ageMs,
-        finding: `${versions} of ${stream} ${key} ${has} been missing for ${formatAge(ageMs)}, with ${plural(count, 'event')} parked behind ${it}${others}`,
+        finding: `${versions} of ${stream} ${key} ${has} been missing for ${formatAge(ageMs)}, with ${formatCount(count, 'event')} parked behind ${it}${others}`,
         remedy:
           `unless "retries list" shows ${it} waiting for a retry, or "lag" shows a backlog, publish ${it} again, ` +
           `or replay ${it} from the dead letters; to continue without ever handling ${it}, ` +
@@ -99,7 +99,7 @@ export function checkFailingParked({ parked = [], instances = [] }: Snapshot, ha
       service: consumer,
       subject,
       weight: ageMs,
-      finding: `parked version ${version} of ${stream} ${key} has failed ${plural(attempts, 'time')} (${lastError})${others}`,
+      finding: `parked version ${version} of ${stream} ${key} has failed ${formatCount(attempts, 'time')} (${lastError})${others}`,
       remedy:
         'fix the handler; if the event itself is bad, delete it by skipping it in the dashboard or with ' +
         `StanAdmin: parked.skip(${JSON.stringify({ service: consumer, stream, key, upTo: version })})`,
@@ -121,6 +121,6 @@ function oldestPerStream(entities: readonly Entity[]): [Entity, string][] {
   }
   return [...groups.values()].map(({ oldest, others }) => [
     oldest,
-    others === 0 ? '' : `; the same for at least ${plural(others, 'other key')}`,
+    others === 0 ? '' : `; the same for at least ${formatCount(others, 'other key')}`,
   ]);
 }

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
-import { plural } from '../../core/errors/describe.js';
 import { decodeUtf8 } from '../../core/payload/codec.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
 import { parseExactly, replaceWhitespace } from './exact-json.js';
 
 /** A payload as the commands see it. `json` and `empty` are exactly the payloads that a handler can read by default. */
@@ -35,5 +35,5 @@ export function formatPayload(bytes: Buffer): string {
 
 /** "2 of 10 events are not JSON in UTF-8" */
 export function describeUnreadableEvents(unreadable: number, total: number): string {
-  return `${unreadable} of ${plural(total, 'event')} ${unreadable === 1 ? 'is' : 'are'} not JSON in UTF-8`;
+  return `${formatNumber(unreadable)} of ${formatCount(total, 'event')} ${unreadable === 1 ? 'is' : 'are'} not JSON in UTF-8`;
 }

@@ -1,8 +1,8 @@
 import type { RetryRecord } from '../../core/driver/waiting-stream.js';
 import { AdminError } from '../../core/errors/admin.js';
-import { plural } from '../../core/errors/describe.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
+import { formatCount } from '../../core/util/format.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/retries.js';
 import * as is from '../shared/arguments.js';
@@ -68,13 +68,13 @@ export class Retries implements Api.StanAdminRetries {
       }
     } catch (cause) {
       if (!isBrokerFailure(cause)) throw cause;
-      const message = `stopped after ${plural(counts.done, 'event')}: ${describeBrokerFailure(cause)}`;
+      const message = `stopped after ${formatCount(counts.done, 'event')}: ${describeBrokerFailure(cause)}`;
       throw new AdminError('STAN_UNAVAILABLE', message, { cause });
     }
     const { done, due, kept } = counts;
     const warnings = [
-      ...(due > 0 ? [`skipped ${plural(due, 'event')} that may be running, being due or overdue`] : []),
-      ...(kept > 0 ? [`skipped ${plural(kept, 'event')} of a handler without the option deadLetter`] : []),
+      ...(due > 0 ? [`skipped ${formatCount(due, 'event')} that may be running, being due or overdue`] : []),
+      ...(kept > 0 ? [`skipped ${formatCount(kept, 'event')} of a handler without the option deadLetter`] : []),
     ];
     if (done + due + kept === 0) warnings.push(`no waiting event of "${request.service}" matches`);
     return { done, remaining: 0, warnings };

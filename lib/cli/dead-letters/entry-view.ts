@@ -1,7 +1,7 @@
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import { causePrefix, decodePayload } from '../../core/dead-letters/dead-letter.js';
-import { plural } from '../../core/errors/describe.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
+import { formatCount } from '../../core/util/format.js';
 import type { Column } from '../shared/output.js';
 import { formatAge } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
@@ -63,7 +63,7 @@ function headerRows({ headers = {} }: DeadLetter): [string, string][] {
 }
 
 export function describeStep({ sequence, action, to, bytes }: DeadLetterStep): string {
-  const sent = to === undefined ? '' : ` to ${printable(to)} (${plural(bytes, 'byte')})`;
+  const sent = to === undefined ? '' : ` to ${printable(to)} (${formatCount(bytes, 'byte')})`;
   return `${sequence} ${action}${sent}`;
 }
 

@@ -8,7 +8,7 @@ import type {
 } from '../../admin/index.js';
 import { formatAge, formatTime } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
-import { plural } from '../../core/errors/describe.js';
+import { formatCount } from '../../core/util/format.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printMessage } from '../shared/cli-io.js';
 import { toPayloadJson } from '../shared/events.js';
@@ -98,7 +98,7 @@ function describeState({ state, lastSent, unacked, offline, failure }: EventAtSe
     case 'sent':
       return `sent; handled, or one of the ${unacked} that it has not acked`;
     case 'failing':
-      return `failing, ${plural(failure?.deliveries ?? 0, 'delivery', 'deliveries')} so far: ${failure?.error ?? ''}`;
+      return `failing, ${formatCount(failure?.deliveries ?? 0, 'delivery', 'deliveries')} so far: ${failure?.error ?? ''}`;
     case 'acked':
       return 'acked; handled or dead-lettered, since not all dead letters could be read';
     case 'handled':
@@ -122,7 +122,8 @@ function describeRecord(record: EventRecord): string {
   const { version } = record;
   const name = `${record.stream} ${record.key}`;
   if (record.kind === 'parked') {
-    const failed = record.attempts === 0 ? '' : `; failed ${plural(record.attempts, 'time')}: ${record.error ?? ''}`;
+    const failed =
+      record.attempts === 0 ? '' : `; failed ${formatCount(record.attempts, 'time')}: ${record.error ?? ''}`;
     return `parked since ${record.since}, as version ${version} of ${name}${failed}`;
   }
   const { storedVersion: stored } = record;

@@ -1,5 +1,6 @@
+import { formatCount } from '../util/format.js';
 import { StanError } from './base.js';
-import { errorText, plural } from './describe.js';
+import { errorText } from './describe.js';
 import { mayBeCredentials, redactServerUrls } from './redact.js';
 import type { PublishFailureDetails } from './publish.js';
 
@@ -251,8 +252,8 @@ export class DrainTimeoutError extends StanError {
 }
 
 function undrained(handlers: number, publishes: number): string {
-  const running = `${plural(handlers, 'handler')} still running`;
-  const pending = `${plural(publishes, 'publish', 'publishes')} pending`;
+  const running = `${formatCount(handlers, 'handler')} still running`;
+  const pending = `${formatCount(publishes, 'publish', 'publishes')} pending`;
   if (handlers > 0) {
     return `${publishes > 0 ? `${running}, ${pending}` : running}; raise drainTimeoutMs above the slowest handler`;
   }

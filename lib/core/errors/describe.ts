@@ -169,8 +169,3 @@ export function listed(names: Iterable<string>): string {
 }
 
 const maxNames = 20;
-
-/** `1 event`, `2 events` */
-export function plural(count: number, noun: string, pluralNoun = `${noun}s`): string {
-  return `${count} ${count === 1 ? noun : pluralNoun}`;
-}

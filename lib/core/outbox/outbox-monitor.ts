@@ -1,8 +1,9 @@
-import { errorText, plural } from '../errors/describe.js';
+import { errorText } from '../errors/describe.js';
 import { ProblemRegistry } from '../reports/problems.js';
 import type { OutboxStats } from '../store/outbox-store.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
+import { formatCount } from '../util/format.js';
 import { PeriodicTask } from '../util/periodic-task.js';
 
 const intervalMs = 5_000;
@@ -65,9 +66,9 @@ export class OutboxMonitor {
   private onStats(stats: OutboxStats): void {
     const { waiting, refused, oldestMs } = stats;
     const refusal =
-      `the broker refuses ${plural(refused, 'event')} of the outbox, blocking later events of the same key: ` +
+      `the broker refuses ${formatCount(refused, 'event')} of the outbox, blocking later events of the same key: ` +
       'run nestjs-stan outbox list to see why';
-    const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${plural(waiting, 'event')} waiting: check the broker`;
+    const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${formatCount(waiting, 'event')} waiting: check the broker`;
     this.update('refused', refused > 0 ? refusal : undefined);
     // A refused event grows old too, and has its own message.
     if (refused === 0 || this.registry.get('late') !== undefined)

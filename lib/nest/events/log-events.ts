@@ -8,10 +8,11 @@ import type {
 } from '../../core/delivery/delivery-event.js';
 import type { BrokerDescription, DriverEvent } from '../../core/driver/driver.js';
 import { describeCauses } from '../../core/errors/cause-chain.js';
-import { describeError, isError, plural } from '../../core/errors/describe.js';
+import { describeError, isError } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
 import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
 import type { EventsLostEvent } from '../../core/reports/lost-events.js';
+import { formatCount } from '../../core/util/format.js';
 import { isRetryLater } from '../handlers/exceptions.js';
 import { logLine } from '../log/log.js';
 import type { Line, LogFields, SafeLogger } from '../log/log.js';
@@ -105,7 +106,7 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
       return isPowerOfTwo(event.deliveries) ? { level: 'error', text } : undefined;
     }
     case 'deadLettered': {
-      const went = `went to "${event.deadLetterSubject}" after ${plural(event.deliveries, 'delivery', 'deliveries')}`;
+      const went = `went to "${event.deadLetterSubject}" after ${formatCount(event.deliveries, 'delivery', 'deliveries')}`;
       return { level: 'warn', text: `${prefix} ${went}: ${errorText(event.error)}` };
     }
     case 'deadLetterFailed':

@@ -3,11 +3,12 @@ import { NatsContext } from '@nestjs/microservices';
 import type { CoreHeaders, CoreMessage } from '../../core/driver/core-nats.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
-import { ignoreRejection, plural } from '../../core/errors/describe.js';
+import { ignoreRejection } from '../../core/errors/describe.js';
 import { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { isObject } from '../../core/options/rules.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
+import { formatCount } from '../../core/util/format.js';
 import { IdleSignal } from '../../core/util/synchronization.js';
 import { runBetweenHooks } from '../handlers/processing-hooks.js';
 import type { ProcessingHooks } from '../handlers/processing-hooks.js';
@@ -71,7 +72,9 @@ export class RequestServer implements ReplyChannel {
     const { drainTimeoutMs } = this.setup.options;
     const startedAtMs = systemClock.nowMs();
     if (this.running.size > 0)
-      this.log.log(`stopping: waiting up to ${drainTimeoutMs} ms for ${plural(this.running.size, 'running request')}`);
+      this.log.log(
+        `stopping: waiting up to ${drainTimeoutMs} ms for ${formatCount(this.running.size, 'running request')}`,
+      );
     const unsubscribed = Promise.allSettled(this.subscriptions.map(async (subscription) => (await subscription)()));
     await isDoneWithin(
       drainTimeoutMs,

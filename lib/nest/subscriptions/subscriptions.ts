@@ -4,7 +4,7 @@ import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
-import { describeError, plural } from '../../core/errors/describe.js';
+import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
 import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
@@ -15,6 +15,7 @@ import { getServiceName } from '../../core/reports/channel-info.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
 import { describeStall, ProblemRegistry } from '../../core/reports/problems.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
+import { formatCount } from '../../core/util/format.js';
 import { subscribeConcurrency } from '../../core/util/in-parallel.js';
 import { PeriodicTask } from '../../core/util/periodic-task.js';
 import { toSubscriptionIdentity } from '../handlers/handlers.js';
@@ -280,7 +281,7 @@ export class Subscriptions {
     const running = (): number => this.load().reduce((sum, load) => sum + load.running, 0);
     if (running() > 0 || this.publisher.pendingCount() > 0)
       events.log.log(
-        `stopping: waiting up to ${drainTimeoutMs} ms for ${plural(running(), 'running handler')} ` +
+        `stopping: waiting up to ${drainTimeoutMs} ms for ${formatCount(running(), 'running handler')} ` +
           `and ${this.publisher.pendingCount()} dead letters in flight`,
       );
     this.cronJobs.stop();
