@@ -2,11 +2,10 @@ import type { Command } from 'commander';
 
 import { StanAdmin } from '../admin/index.js';
 import type { OutboxDiscardAllRequest, OutboxItem, OutboxRequest, StanAdminOutbox } from '../admin/index.js';
-import { formatAge } from '../admin/shared/format.js';
 import { formatPayload } from '../admin/shared/payload.js';
 import { printable } from '../core/errors/printable.js';
 import { parseText } from '../core/options/parse-settings.js';
-import { formatBytes, formatCount } from '../core/util/format.js';
+import { formatAge, formatBytes, formatCount } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';
 import { acceptConnectionFlags } from './shared/connection.js';

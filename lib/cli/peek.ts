@@ -1,10 +1,10 @@
 import type { StoredMessage } from '../admin/shared/channel-reader.js';
 import { readLast, readMessages } from '../admin/shared/channel-reader.js';
-import { formatAge } from '../admin/shared/format.js';
 import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
 import type { Driver } from '../core/driver/driver.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { ChannelInfo } from '../core/reports/channel-info.js';
+import { formatAge } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';

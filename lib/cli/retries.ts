@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
 import type { RetryItem, RetryRequest } from '../admin/index.js';
-import { formatAge } from '../admin/shared/format.js';
-import { formatCount } from '../core/util/format.js';
+import { formatAge, formatCount } from '../core/util/format.js';
 import { printUnavailable, printWarnings, withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';

@@ -2,8 +2,7 @@ import { formatShellOption } from '../../core/errors/shell-command.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
 import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
-import { formatCount, formatNumber } from '../../core/util/format.js';
-import { formatAge } from '../shared/format.js';
+import { formatAge, formatCount, formatNumber } from '../../core/util/format.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 export function checkRefusedOutbox(snapshot: Snapshot): Observation[] {

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
+import { maxDurationMs } from '../../core/options/bounds.js';
 import { assertKnownNames } from '../../core/options/read-options.js';
 import { isObject } from '../../core/options/rules.js';
 import { handledSubjectProblem, subjectProblem } from '../../core/options/subscription.js';
@@ -59,8 +60,7 @@ export function wholeNumber(min: number, max = Number.MAX_SAFE_INTEGER): Rule {
 }
 
 export const sequence = wholeNumber(1);
-/** Up to about three hundred years; times further out cannot be represented. */
-export const durationMs = wholeNumber(1, 1e13);
+export const durationMs = wholeNumber(1, maxDurationMs);
 
 export function oneOf(...values: readonly string[]): Rule {
   return { expected: `one of ${values.join(', ')}`, accepts: (value) => values.includes(value as string) };

@@ -1,6 +1,6 @@
+import { parseGoDuration } from '../../core/options/durations.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/util/clock.js';
-import { parseGoDuration } from '../base/go-duration.js';
 import type { Clock } from '../clock/clock.js';
 import { checkConsumerUpdate, getFilters } from './consumer-config.js';
 import type { ConsumerConfig } from './consumer-config.js';

@@ -1,5 +1,5 @@
+import { parseGoDuration } from '../../core/options/durations.js';
 import { overlaps } from '../../core/options/subject-patterns.js';
-import { parseGoDuration } from '../base/go-duration.js';
 import { isValidLiteralSubject } from '../nats/subject.js';
 import { getHeader } from './headers.js';
 import type { HeaderBlock } from './headers.js';

@@ -1,9 +1,8 @@
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import { causePrefix, decodePayload } from '../../core/dead-letters/dead-letter.js';
 import { printable, printableLines, printableStack } from '../../core/errors/printable.js';
-import { formatCount } from '../../core/util/format.js';
+import { formatAge, formatCount } from '../../core/util/format.js';
 import type { Column } from '../shared/output.js';
-import { formatAge } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
 import { describeUnreadable, toCause } from '../../admin/dead-letters/dead-letter-entry.js';
 import type { DeadLetterStep, StoredDeadLetter } from '../../admin/index.js';

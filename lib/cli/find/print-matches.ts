@@ -6,9 +6,9 @@ import type {
   FoundEvent,
   OutboxItem,
 } from '../../admin/index.js';
-import { formatAge, formatTime } from '../../admin/shared/format.js';
+import { formatTime } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
-import { formatCount } from '../../core/util/format.js';
+import { formatAge, formatCount } from '../../core/util/format.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printMessage } from '../shared/cli-io.js';
 import { toPayloadJson } from '../shared/events.js';

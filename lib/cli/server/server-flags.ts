@@ -1,8 +1,9 @@
 import { redactSecrets } from '../../core/errors/redact.js';
+import { parseDuration } from '../../core/options/durations.js';
 import type { DeclaredFlag, FlagKind } from '../../core/options/flags.js';
 import { parsePath, parseSecret, parseText } from '../../core/options/parse-settings.js';
 import { UsageError } from '../shared/cli-io.js';
-import { parseBoolean, parseCount, parseDuration, parseSize } from '../shared/go-values.js';
+import { parseBoolean, parseCount, parseSize } from '../shared/go-values.js';
 import type { ServerSettings } from './server-settings.js';
 import { brokerFlags, commandFlags, limitFlags } from './server-settings.js';
 

@@ -1,6 +1,5 @@
 import type { StanBroker } from '../../broker/index.js';
-import { formatBytes, formatNumber } from '../../core/util/format.js';
-import { formatDuration } from '../shared/go-values.js';
+import { formatBytes, formatDuration, formatNumber } from '../../core/util/format.js';
 import { serverFlags, spell, valueName } from './server-flags.js';
 import type { ServerSettings } from './server-settings.js';
 

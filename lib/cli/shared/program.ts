@@ -3,11 +3,12 @@ import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError, InvalidSubjectError } from '../../core/errors/options.js';
 import { printableLines } from '../../core/errors/printable.js';
 import { redactSecrets } from '../../core/errors/redact.js';
-import { maxTimerMs } from '../../core/options/bounds.js';
+import { maxDurationMs, maxTimerMs } from '../../core/options/bounds.js';
+import { parseDuration } from '../../core/options/durations.js';
 import { assertSubject, handledSubjectProblem } from '../../core/options/subscription.js';
 import type { CliIo } from './cli-io.js';
 import { isUserFacing, printMessage, toMessage, UsageError } from './cli-io.js';
-import { parseCount, parseDuration } from './go-values.js';
+import { parseCount } from './go-values.js';
 
 /**
  * The exit codes of all commands: success; the command found a problem that it checks for; the command could not run
@@ -103,7 +104,7 @@ export function toSequence(text: string): number {
 
 /** Parses a flag whose bare number means milliseconds; a duration with a unit, such as `10s`, works too. */
 export function toMilliseconds(text: string): number {
-  const ms = parseCount(text) ?? parseDuration(text);
+  const ms = parseDuration(text, 1);
   if (ms === undefined || ms < 1 || ms > maxTimerMs)
     throw new InvalidArgumentError(
       `Expected whole milliseconds from 1 on, to ${maxTimerMs}, or a duration such as 10s.`,
@@ -111,13 +112,9 @@ export function toMilliseconds(text: string): number {
   return Math.round(ms);
 }
 
-/** About three hundred years; times further out cannot be represented. */
-const maxDurationMs = 1e13;
-
 /** Parses a duration into milliseconds; a bare number means seconds. */
 export function toDuration(text: string): number {
-  const seconds = parseCount(text);
-  const ms = Math.round(seconds === undefined ? (parseDuration(text) ?? 0) : seconds * 1_000);
+  const ms = Math.round(parseDuration(text, 1_000) ?? 0);
   if (ms < 1 || ms > maxDurationMs) throw new InvalidArgumentError('Expected a duration such as 30s, 5m, 1h30m or 2d.');
   return ms;
 }

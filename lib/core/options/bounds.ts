@@ -15,3 +15,6 @@ export const maxInt64DurationMs = 9_000_000_000_000;
  * line also holds a prefix, a reply inbox and sizes.
  */
 export const maxSubjectBytes = 2_048;
+
+/** About three hundred years; times further out cannot be represented. */
+export const maxDurationMs = 1e13;

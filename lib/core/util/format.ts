@@ -13,6 +13,32 @@ export function formatCount(count: number, noun: string, pluralNoun = `${noun}s`
   return `${formatNumber(count)} ${count === 1 ? noun : pluralNoun}`;
 }
 
+const durationUnits = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['m', 60_000],
+  ['s', 1_000],
+  ['ms', 1],
+] as const;
+
+/** Formats a duration in its largest unit and the next one: `3d 4h`, `1m 30s`, `400ms`. */
+export function formatDuration(ms: number): string {
+  const first = durationUnits.findIndex(([, unitMs]) => ms >= unitMs);
+  if (first === -1) return '0s';
+  const parts: string[] = [];
+  let restMs = ms;
+  for (const [unit, unitMs] of durationUnits.slice(first, first + 2)) {
+    if (restMs >= unitMs) parts.push(`${Math.floor(restMs / unitMs)}${unit}`);
+    restMs %= unitMs;
+  }
+  return parts.join(' ');
+}
+
+/** Formats a measured time in whole seconds. A negative one, from clock skew, is `0s`. */
+export function formatAge(ms: number): string {
+  return formatDuration(ms - (ms % 1_000));
+}
+
 /** `400 B`, `1.0 GB` */
 export function formatBytes(bytes: number): string {
   const units = ['B', 'KB', 'MB', 'GB', 'TB'];

@@ -1,20 +1,20 @@
 import type { DeadLetterCause } from '../../admin/api/dead-letters.js';
-import { shortenMessage } from '../../core/util/format.js';
+import { formatAge, shortenMessage } from '../../core/util/format.js';
 
-export { formatBytes, formatCount, formatNumber, formatOutcome } from '../../core/util/format.js';
+export {
+  formatAge,
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatNumber,
+  formatOutcome,
+} from '../../core/util/format.js';
 
 export const formatList = (items: readonly string[]): string => new Intl.ListFormat('en-GB').format(items);
 
-export function formatDuration(ms: number): string {
-  const seconds = Math.max(0, Math.round(ms / 1_000));
-  if (seconds < 90) return `${seconds} s`;
-  if (seconds < 90 * 60) return `${Math.round(seconds / 60)} min`;
-  return seconds < 48 * 3_600 ? `${Math.round(seconds / 3_600)} h` : `${Math.round(seconds / 86_400)} days`;
-}
-
 export const getAgeMs = (time: string): number => Date.now() - Date.parse(time);
 
-export const formatAgo = (time: string): string => `${formatDuration(getAgeMs(time))} ago`;
+export const formatAgo = (time: string): string => `${formatAge(getAgeMs(time))} ago`;
 
 /** In the browser's time zone, with the date unless it is today. */
 export function formatTime(time: string | number, precision: 'seconds' | 'minutes' = 'seconds'): string {

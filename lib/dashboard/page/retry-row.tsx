@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import type { RetryItem } from '../../admin/api/retries.js';
 import { Tag } from './components.js';
-import { formatCount, formatDuration, formatNumber, getAgeMs } from './format.js';
+import { formatAge, formatCount, formatNumber, getAgeMs } from './format.js';
 import { href } from './location.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
@@ -28,9 +28,7 @@ export function RetryRow({ item }: { item: RetryItem }): VNode {
       <td class="num" data-label="Failures">
         {formatNumber(failures)}
       </td>
-      <td data-label="Next try">
-        {overdueMs > 0 ? `${formatDuration(overdueMs)} overdue` : `in ${formatDuration(-overdueMs)}`}
-      </td>
+      <td data-label="Next try">{overdueMs > 0 ? `${formatAge(overdueMs)} overdue` : `in ${formatAge(-overdueMs)}`}</td>
       {!info.readOnly && (
         <td class="num">
           <button class="quiet" aria-label={`Retry ${name}`} onClick={retry}>

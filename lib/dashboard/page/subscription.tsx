@@ -6,7 +6,7 @@ import { isPattern } from '../../core/options/subject-patterns.js';
 import { Empty, Loaded, Table, Tag, Unavailable } from './components.js';
 import type { Tone } from './components.js';
 import { Findings, isAbout } from './findings.js';
-import { formatDuration, formatNumber, formatTime, getAgeMs } from './format.js';
+import { formatAge, formatNumber, formatTime, getAgeMs } from './format.js';
 import { describeState, FailingEventActions } from './found-event.js';
 import { href } from './location.js';
 import type { Filters } from './location.js';
@@ -222,7 +222,7 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
 function describeRetry(retryAt: string | undefined): string {
   if (retryAt === undefined) return '–';
   const leftMs = -getAgeMs(retryAt);
-  return leftMs > 0 ? `${formatTime(retryAt)}, in ${formatDuration(leftMs)}` : 'due';
+  return leftMs > 0 ? `${formatTime(retryAt)}, in ${formatAge(leftMs)}` : 'due';
 }
 
 function LatestEvents({ service, subject }: { service: string; subject: string }): VNode {

@@ -5,7 +5,7 @@ import { covers } from '../../core/options/subject-patterns.js';
 import { Empty, Table, Tag } from './components.js';
 import type { Tone } from './components.js';
 import { isAbout } from './findings.js';
-import { formatDuration, formatNumber, formatTime } from './format.js';
+import { formatAge, formatDuration, formatNumber, formatTime } from './format.js';
 import { href, navigate } from './location.js';
 import { mayHoldDeadLetters, toQueue } from './queue.js';
 import { useSession } from './session.js';
@@ -112,7 +112,7 @@ function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): V
         {formatNumber(unacked)}
       </td>
       <td data-label="Oldest" class={`num ${oldestAt === undefined ? 'dim optional' : ''}`}>
-        {oldestAt === undefined ? '–' : formatDuration(Date.parse(overview.at) - Date.parse(oldestAt))}
+        {oldestAt === undefined ? '–' : formatAge(Date.parse(overview.at) - Date.parse(oldestAt))}
       </td>
       <td class="optional">
         <Trend row={row} />

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact';
 import type { Overview, SubscriptionOverview } from '../../admin/api/overview.js';
-import { formatDuration, formatNumber } from './format.js';
+import { formatAge, formatNumber } from './format.js';
 
 interface Sample {
   readonly atMs: number;
@@ -81,7 +81,7 @@ export function Trend({ row }: { row: SubscriptionRow }): VNode {
 
 function describeRate(perSecond: number, backlog: number): string {
   if (perSecond === 0) return 'Steady';
-  if (perSecond < 0) return `Done in about ${formatDuration((backlog / -perSecond) * 1_000)}`;
+  if (perSecond < 0) return `Done in about ${formatAge((backlog / -perSecond) * 1_000)}`;
   if (perSecond < 1) return `Growing, ${Math.ceil(perSecond * 60)}/min`;
   return `Growing, ${perSecond < 10 ? perSecond.toFixed(1) : formatNumber(Math.round(perSecond))}/s`;
 }

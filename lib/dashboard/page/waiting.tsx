@@ -3,7 +3,7 @@ import { useRef } from 'preact/hooks';
 import type { RetryItem } from '../../admin/api/retries.js';
 import type { DelayedItem, OutboxItem, ParkedItem, WaitingPage } from '../../admin/api/waiting.js';
 import { Empty, handleSubmit, Loaded, Table, Tag, Unavailable } from './components.js';
-import { formatBytes, formatCount, formatDuration, formatNumber, formatTime, getAgeMs } from './format.js';
+import { formatAge, formatBytes, formatCount, formatNumber, formatTime, getAgeMs } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
 import { RetryRow } from './retry-row.js';
@@ -168,7 +168,7 @@ function OutboxRow({ item, isRepeated }: { item: OutboxItem; isRepeated: boolean
         {item.error !== undefined && <span class="clamp dim small">{item.error}</span>}
       </td>
       <td class="num" data-label="Waiting">
-        {waitingSince === undefined ? '–' : formatDuration(getAgeMs(waitingSince))}
+        {waitingSince === undefined ? '–' : formatAge(getAgeMs(waitingSince))}
       </td>
       <td class="num">{formatBytes(item.bytes)}</td>
       {!info.readOnly && (
@@ -235,7 +235,7 @@ function ParkedRow({ item }: { item: ParkedItem }): VNode {
         {formatNumber(item.parked)}
       </td>
       <td class="num" data-label="Waiting">
-        {formatDuration(getAgeMs(item.since))}
+        {formatAge(getAgeMs(item.since))}
       </td>
       {!info.readOnly && (
         <td class="num">
@@ -298,7 +298,7 @@ function DelayedRow({ item: { subject, id, service, dueAt, bytes } }: { item: De
       <td>
         {formatTime(dueAt)}{' '}
         <span class="dim small">
-          {overdueMs > 0 ? `${formatDuration(overdueMs)} overdue` : `in ${formatDuration(-overdueMs)}`}
+          {overdueMs > 0 ? `${formatAge(overdueMs)} overdue` : `in ${formatAge(-overdueMs)}`}
         </span>
       </td>
       <td class="num">{formatBytes(bytes)}</td>

@@ -1,6 +1,7 @@
 import { describeValue } from '../../core/errors/describe.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
-import { maxSubjectBytes } from '../../core/options/bounds.js';
+import { maxDurationMs, maxSubjectBytes } from '../../core/options/bounds.js';
+import { parseDuration } from '../../core/options/durations.js';
 import { handledSubjectProblem } from '../../core/options/subscription.js';
 import { HttpError } from './http-error.js';
 
@@ -88,15 +89,11 @@ export function wholeNumber(min: number, max: number = Number.MAX_SAFE_INTEGER):
   };
 }
 
-const unitsMs: Readonly<Record<string, number>> = { '': 1_000, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-
 /** Parses into milliseconds. A bare number means seconds, as in the commands. */
 export const duration: Rule<number> = {
-  expected: 'a duration such as 30s, 5m, 1h or 2d',
-  parse(value) {
-    const [, count, unit = ''] = /^([1-9]\d{0,4})([smhd]?)$/.exec(typeof value === 'string' ? value : '') ?? [];
-    return count === undefined ? undefined : Number(count) * (unitsMs[unit] ?? 0);
-  },
+  expected: 'a duration such as 30s, 5m, 1h30m or 2d',
+  parse: (value) =>
+    wholeNumber(1, maxDurationMs).parse(typeof value === 'string' && Math.round(parseDuration(value, 1_000) ?? 0)),
 };
 
 export function oneOf<const Value extends string>(...values: Value[]): Rule<Value> {

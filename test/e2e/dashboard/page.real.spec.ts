@@ -120,7 +120,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           await startServiceApp(broker, { options: { service: 'reports', rateLimiters }, controllers: [Reports] });
           const page = await open((await startDashboardCommand(broker, ['--allow-writes'])).url);
           await page.getByRole('searchbox', { name: 'Filter by service or subject' }).fill('reports');
-          const timing = /0 2 1 1 \* \(UTC\), next at .*Retries after 60 s, 2 h.*Rate limit: mail/;
+          const timing = /0 2 1 1 \* \(UTC\), next at .*Retries after 1m, 2h.*Rate limit: mail/;
           await shows(page.getByRole('region', { name: 'Subscriptions' }), timing);
 
           await page.getByRole('link', { name: 'reports.send' }).click();

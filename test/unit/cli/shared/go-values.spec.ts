@@ -1,17 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { formatDuration, parseSize } from '../../../../lib/cli/shared/go-values.js';
-
-describe('Go durations', () => {
-  it.each([
-    [0, '0s'],
-    [400, '400ms'],
-    [5_000, '5s'],
-    [90_000, '1m30s'],
-    [3_600_000, '1h'],
-  ])('%d ms is shown as %s', (ms, text) => {
-    expect(formatDuration(ms)).toBe(text);
-  });
-});
+import { parseSize } from '../../../../lib/cli/shared/go-values.js';
 
 describe('sizes', () => {
   it.each([

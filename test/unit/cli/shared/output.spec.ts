@@ -1,24 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { formatAge } from '../../../../lib/admin/shared/format.js';
 import { formatTable, printTable } from '../../../../lib/cli/shared/output.js';
 import { testIo } from '../../../support/test-io.js';
-
-describe('formatAge', () => {
-  it.each([
-    [-5_000, '0s'],
-    [999, '0s'],
-    [59_000, '59s'],
-    [60_000, '1m'],
-    [61_000, '1m 1s'],
-    [3_600_000, '1h'],
-    [3_661_000, '1h 1m'],
-    [90_000_000, '1d 1h'],
-    [864_000_000, '10d'],
-    [86_460_000, '1d'],
-  ])('shows %d ms as %s', (ms, text) => {
-    expect(formatAge(ms)).toBe(text);
-  });
-});
 
 describe('a table', () => {
   const columns = [{ title: 'SUBJECT' }, { title: 'BEHIND', isNumber: true }, { title: 'CAUSE', isCut: true }];

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { parseGoDuration } from '../../../../lib/broker/base/go-duration.js';
+import { parseGoDuration } from '../../../../lib/core/options/durations.js';
 
 describe('parsing Go durations', () => {
   it.each([
