@@ -83,6 +83,7 @@ export class PipelineHarness {
       hasListeners: () => this.hasListeners,
       getTraceId: () => this.traceId,
       clock: this.clock,
+      extendsAckWait: createLimit === undefined,
       limits: createLimit && [createLimit(this.clock)],
       createKeyRate: () => this.keyRate,
     });

@@ -25,6 +25,8 @@ export class AckWaits {
   constructor(
     private readonly setup: DeliveryPipelineSetup,
     private readonly table: EventTable,
+    /** See `Limit.mayOutlastAckWait`. */
+    private readonly mayOutlastAckWait: () => boolean,
   ) {
     const intervalMs = setup.options.ackWaitMs / extensionsPerAckWait;
     this.extensions = new PeriodicTask({ clock: setup.clock, intervalMs, run: () => this.extendAll() });
@@ -63,9 +65,9 @@ export class AckWaits {
       this.slowestRunMs = Math.max(tookMs, this.slowestRunMs * decayPerRun);
   }
 
-  /** Extends ack waits until all events are settled, or until `close()`. */
-  startExtending(): void {
-    this.extensions.start();
+  /** If the event's ack wait needs extending, extends all of them until the events are settled, or until `close()`. */
+  startExtending(event: TrackedEvent): void {
+    if (!event.isSettled() && this.isExtended(event)) this.extensions.start();
   }
 
   close(): void {
@@ -98,11 +100,16 @@ export class AckWaits {
     this.warn(message, tookMs);
   }
 
+  private isExtended({ pending }: TrackedEvent): boolean {
+    return pending?.message.extend !== undefined && (this.setup.extendsAckWait === true || this.mayOutlastAckWait());
+  }
+
   /** The failure policy has found that a retry fits if it starts on time. An extended ack wait does not run out. */
-  private isAtRisk({ tries, dueAtMs, pending }: TrackedEvent, nowMs: number): boolean {
+  private isAtRisk(event: TrackedEvent, nowMs: number): boolean {
     const { options } = this.setup;
+    const { tries, dueAtMs } = event;
     const isTimelyRetry = tries > 0 && nowMs - dueAtMs < (options.ackWaitMs * margin) / 2;
-    return !isTimelyRetry && pending?.message.extend === undefined && isSharedGroup(options);
+    return !isTimelyRetry && !this.isExtended(event) && isSharedGroup(options);
   }
 
   private getReserveMs(event: TrackedEvent, nowMs: number): number {
@@ -129,12 +136,12 @@ export class AckWaits {
   /** Waiting events are included, or the server could redeliver them to another process before they start. */
   private extendAll(): void {
     const nowMs = this.setup.clock.nowMs();
-    const open = this.table.listHere().filter((event) => !event.isSettled());
+    const open = this.table.listHere().filter((event) => !event.isSettled() && this.isExtended(event));
     if (open.length === 0) this.extensions.stop();
-    for (const event of open) {
+    for (const { pending } of open) {
       // Once its ack wait is over, another member may have the event.
-      if (event.ackWaitLeftMs(nowMs) <= 0) continue;
-      void event.message.extend?.().then((isExtended) => isExtended && event.extended(nowMs));
+      if (pending === undefined || pending.ackDeadlineMs <= nowMs) continue;
+      void pending.message.extend?.().then((isExtended) => isExtended && pending.extended(nowMs));
     }
   }
 }

@@ -199,7 +199,7 @@ export interface DeliveryPipelineSetup {
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
   /** Events that an operator wants dead-lettered instead of handled. */
   readonly deadLetterRequests?: DeadLetterRequests | undefined;
-  /** What each run needs, in the order in which it is taken. Only the last limit may have `release()`. */
+  /** What each run needs, in the order in which it is taken; see `Limit`. */
   readonly limits?: readonly Limit[] | undefined;
   /** With `backoffMs` or `perKey`, if the service's waiting stream is usable. */
   readonly retryRecords?: RetryRecords;
@@ -207,6 +207,8 @@ export interface DeliveryPipelineSetup {
   readonly createKeyRate?: (key: string) => Limit | undefined;
   /** True if the app has declared that its handlers may run for any length of time. */
   readonly allowsLongRuns?: boolean | undefined;
+  /** True if its events get in-progress acks while they wait or run, whatever its limits are. STAN has no such acks. */
+  readonly extendsAckWait?: boolean | undefined;
   /** Called when `DeliveryPipeline.demand()` may have grown. */
   readonly onDemand?: () => void;
   /** Must not throw. */

@@ -36,7 +36,7 @@ export class DeliveryPipeline {
     this.setup = setup;
     this.table = new EventTable(owner, clock, tableCapacity + options.maxInFlight);
     this.guard = new RedeliveryGuard(options, clock);
-    this.ackWaits = new AckWaits(setup, this.table);
+    this.ackWaits = new AckWaits(setup, this.table, () => this.scheduler.mayOutlastAckWait());
     this.scheduler = new Scheduler(setup, this.table, this.ackWaits, {
       runsHandler: ({ source, message }) =>
         source.kind !== 'delivered' || this.runner.findRequest(message) === undefined,
@@ -121,13 +121,15 @@ export class DeliveryPipeline {
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
       const event = table.admit(message, delivered, this.ackWaits.arrivalMs());
       this.scheduler.enter(event, delayMs);
-      if (message.extend !== undefined && !event.isSettled()) this.ackWaits.startExtending();
+      this.ackWaits.startExtending(event);
     }
   }
 
   /** Accepts a parked or replayed event. Never throws. */
   take(message: DriverMessage, source: Source): void {
-    this.scheduler.enter(this.table.admit(message, source, this.ackWaits.arrivalMs()), 0);
+    const event = this.table.admit(message, source, this.ackWaits.arrivalMs());
+    this.scheduler.enter(event, 0);
+    this.ackWaits.startExtending(event);
   }
 
   /** See `Scheduler.pause()`. */

@@ -79,6 +79,11 @@ export class Scheduler implements LimitUser {
     return this.running;
   }
 
+  /** See `Limit.mayOutlastAckWait`. The queue of a key counts as such a limit. */
+  mayOutlastAckWait(): boolean {
+    return this.keys !== undefined || this.setup.limits?.some((limit) => limit.mayOutlastAckWait) === true;
+  }
+
   heldCount(): number {
     return this.timers.size;
   }

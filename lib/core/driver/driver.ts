@@ -25,8 +25,8 @@ export interface Driver {
    */
   readonly ordersAcksBySubject?: boolean;
 
-  /** True if the app has asked it to extend the ack wait of all events. */
-  readonly extendsAckWait?: boolean;
+  /** True if the app has declared that its handlers may run for any length of time. */
+  readonly allowsLongRuns?: boolean;
 
   /** Maps subjects to streams, if one stream can store several subjects. Without it, each subject is ordered on its own. */
   readonly streamRouter?: StreamRouter;
@@ -255,8 +255,6 @@ export interface DriverSubscriptionRequest {
   readonly maxInFlight: number;
   /** Only one member of the queue group receives events at a time, in order, even across a handover. */
   readonly singleActive?: boolean;
-  /** Gives its messages `extend()`, whatever the driver's options. STAN cannot, and ignores it. */
-  readonly extendAckWait?: boolean;
   /** How many more events the handler can start soon. JetStream requests no more than that; STAN cannot, and ignores it. */
   demand?(): number;
   /** Called when another member becomes the active one. Events that have not started here must be released. */
@@ -308,10 +306,7 @@ export interface DriverMessage {
    * the ack wait.
    */
   retryAfter?(ms: number): boolean;
-  /**
-   * Restarts the ack wait, and resolves with whether the server received that; never rejects. Present only with
-   * `extendAckWait`; the pipeline then calls it three times per ack wait.
-   */
+  /** Restarts the ack wait, and resolves with whether the server received that; never rejects. Omitted for STAN. */
   extend?(): Promise<boolean>;
   /** Restarts the ack wait without waiting for a reply, and returns whether that was sent. Omitted for STAN. */
   restartAckWait?(): boolean;

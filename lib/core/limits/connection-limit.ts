@@ -3,6 +3,8 @@ import type { Limit, LimitUser } from './limit.js';
 
 /** Lets a handler with `inbox` or `version` start only when the event store has a connection for it. */
 export class ConnectionLimit implements Limit {
+  /** Each instance has its own pool, so another one may be able to start the event. */
+  readonly mayOutlastAckWait = false;
   private readonly waiting = new Set<LimitUser>();
   /** The user whose turn it is. */
   private holder: LimitUser | undefined;

@@ -1,8 +1,21 @@
-/** Something that each run needs besides a slot, and that the handlers of a server share. They are served in turn. */
+/**
+ * Something that each run needs besides a slot. Handlers that share it are served in turn.
+ *
+ * The order of a handler's limits matters. The scheduler takes them one by one, and keeps the earlier ones while it waits
+ * for a later one. So a limit that takes nothing comes first, and only the last one may have `release()`.
+ */
 export interface Limit {
   /** How many runs it can let start at the same moment. */
   readonly burst: number;
-  /** Takes what one run needs. If that is not available, the user waits for `onAvailable()`. */
+  /**
+   * While it is true, the ack waits of the handler's events are extended if the broker can do that. Otherwise an event that
+   * waits too long is redelivered, possibly to another instance, which counts that delivery towards `maxDeliveries`.
+   */
+  readonly mayOutlastAckWait: boolean;
+  /**
+   * Takes what one run needs. If that is not available, the user waits for `onAvailable()`. A waiting user may call it again
+   * at any time, for example at each redelivery, so a refusal must not count as another request.
+   */
   tryTake(user: LimitUser): boolean;
   /** Ends the user's wait. */
   cancel(user: LimitUser): void;
@@ -10,7 +23,7 @@ export interface Limit {
   release?(): void;
 }
 
-/** A handler's scheduler. */
+/** A handler's scheduler, or the queue of one key. */
 export interface LimitUser {
   /** Until this returns, one call of `tryTake()` succeeds. Must not throw. */
   onAvailable(): void;

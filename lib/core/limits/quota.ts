@@ -12,6 +12,7 @@ import type { Limit, LimitUser } from './limit.js';
  */
 export class Quota implements Limit {
   readonly burst = 1;
+  readonly mayOutlastAckWait = true;
   /** The handlers that have an event waiting for a point, in the order in which they are served. */
   private readonly waiting = new Set<LimitUser>();
   /** The handler that may use the point just granted. */

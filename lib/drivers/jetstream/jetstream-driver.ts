@@ -166,7 +166,7 @@ export class JetStreamDriver implements Driver {
     });
   }
 
-  get extendsAckWait(): boolean {
+  get allowsLongRuns(): boolean {
     return this.jetstream.extendAckWait;
   }
 
@@ -237,7 +237,6 @@ export class JetStreamDriver implements Driver {
       reconnector: this.reconnector,
       clientId: this.options.clientId,
       inboxPrefix: this.inboxPrefix,
-      extendAckWait: this.jetstream.extendAckWait,
       consumerName: this.jetstream.consumerName,
       hasExternalConsumers: this.jetstream.consumers === 'require' && request.durableName !== undefined,
       closeTimeoutMs: this.options.connectTimeoutMs,

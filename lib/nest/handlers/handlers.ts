@@ -121,8 +121,6 @@ export interface SubscribableHandler {
   readonly contract: ContractRules | undefined;
   /** Set by `@StanCron`. */
   readonly cron: CronDeclaration | undefined;
-  /** Whether its events may run or wait here for longer than the ack wait without being redelivered. */
-  readonly extendsAckWait: boolean;
 }
 
 function toSubscribable(
@@ -182,7 +180,6 @@ function toSubscribable(
     options,
     contract: getContract(handler),
     cron,
-    extendsAckWait: (cron ?? options.backoffMs ?? options.rateLimit ?? options.perKey) !== undefined,
   };
 }
 

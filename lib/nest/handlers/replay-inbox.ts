@@ -33,7 +33,6 @@ export class ReplayInbox {
   readonly name: string;
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
-  readonly extendsAckWait: boolean;
   /** Keeps replays in order while a large dead letter is read. */
   private readonly reads = new Mutex();
 
@@ -43,7 +42,6 @@ export class ReplayInbox {
   ) {
     const { service, deadLetterSubject, handlers } = group;
     this.service = service;
-    this.extendsAckWait = handlers.some((handler) => handler.extendsAckWait);
     this.subject = replaySubject(deadLetterSubject);
     this.name = `replay on "${this.subject}"`;
     const ackWaitMs = Math.max(...handlers.map((handler) => handler.options.ackWaitMs));

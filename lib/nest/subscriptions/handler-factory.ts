@@ -54,8 +54,10 @@ export class HandlerFactory {
     const { clock, options, events } = context;
     this.waiting = new WaitingStreams(context, problems);
     // Named limiters follow the real clock, so a test harness skips them.
-    for (const [name, limiter] of (clock.realTime === undefined ? options.rateLimiters : undefined) ?? [])
+    for (const [name, given] of options.rateLimiters ?? []) {
+      const limiter = clock.realTime === undefined ? given : { consume: () => Promise.resolve() };
       this.quotas.set(name, new Quota({ name, limiter, clock, problems, log: events.log }));
+    }
     if (options.telemetry !== undefined)
       this.telemetry = new GuardedTelemetry(options.telemetry, (error) => events.log.failed('the telemetry', error));
   }
@@ -91,11 +93,13 @@ export class HandlerFactory {
           ? this.waiting.createRate(handler, rateLimit.perSecond)
           : this.quotas.get(rateLimit);
       const limits = [quota, connections].filter((limit) => limit !== undefined);
+      const { allowsLongRuns = false } = this.context.driver;
       const setup: DeliveryPipelineSetup = {
         ...this.createPipelineSetup(handler, observed.observer),
         ...this.waiting.createSetup(handler),
         limits: limits.length === 0 ? undefined : limits,
-        allowsLongRuns: this.context.driver.extendsAckWait,
+        allowsLongRuns,
+        extendsAckWait: allowsLongRuns || mustKeepEvents(handler),
         decode: createDecode(handler, decoder),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
       };
@@ -266,6 +270,11 @@ export class HandlerFactory {
       `${name}: the ack of event ${sequence} of "${subject}" was not sent, so the server delivers it again: ${reason}`,
     );
   }
+}
+
+/** A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. */
+function mustKeepEvents({ cron, options }: SubscribableHandler): boolean {
+  return cron !== undefined || options.backoffMs !== undefined || options.singleActive === true;
 }
 
 /** Acks are dropped in batches, so not each one is logged. */

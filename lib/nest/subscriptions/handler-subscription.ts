@@ -233,7 +233,6 @@ export class HandlerSubscription {
       ackWaitMs,
       maxInFlight,
       manualAck: ackMode !== 'onDelivery',
-      ...(this.subscribed.extendsAckWait && { extendAckWait: true }),
       ...(singleActive === true && { singleActive, onPinLost: () => pipeline.releaseWaiting() }),
       resumeAt: (serverChanged) => pipeline.resumeAt(serverChanged),
       onLost: (loss) =>
@@ -272,7 +271,6 @@ export interface Subscribed {
   readonly name: string;
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
-  readonly extendsAckWait: boolean;
   readonly hasOwnMaxInFlight: boolean;
   /** True for a replay inbox, which only forwards dead letters to handlers. */
   readonly isReplay?: boolean;

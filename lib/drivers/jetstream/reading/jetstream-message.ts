@@ -120,10 +120,7 @@ export class JetStreamMessage implements DriverMessage {
   retryAfter(ms: number): boolean {
     return this.origin.respond(this, Buffer.from(`-NAK {"delay":${Math.round(ms * nsPerMs)}}`));
   }
-}
 
-/** A message whose ack wait can be extended. */
-export class ExtendableMessage extends JetStreamMessage {
   async extend(): Promise<boolean> {
     const sentAtMs = this.origin.nowMs();
     const isExtended = await this.origin.extend(this);
@@ -133,7 +130,7 @@ export class ExtendableMessage extends JetStreamMessage {
 }
 
 /** A message delivered to the pinned client of a group. */
-export class PinnedMessage extends ExtendableMessage {
+export class PinnedMessage extends JetStreamMessage {
   override retryAfter(ms: number): boolean {
     return this.origin.defer(this, ms);
   }

@@ -21,14 +21,7 @@ import type { NewStart } from './followed-stream.js';
 import type { GroupPresence } from './group-presence.js';
 import { IdleChecks } from './idle-checks.js';
 import { openConsumer, assertPinningSupported, keepPendingEventsDeferred } from './jetstream-consumer.js';
-import {
-  AckSubject,
-  ackText,
-  ExtendableMessage,
-  JetStreamMessage,
-  nakText,
-  PinnedMessage,
-} from './jetstream-message.js';
+import { AckSubject, ackText, JetStreamMessage, nakText, PinnedMessage } from './jetstream-message.js';
 import type { MessageOrigin } from './jetstream-message.js';
 import { PinnedClient, priorityGroup } from './pinned-client.js';
 import { PullRequests, heartbeatMs } from './pull-requests.js';
@@ -42,7 +35,6 @@ export interface SubscriptionHost extends RequestHost {
   readonly formerSubjects: StreamIndex;
   readonly clientId: string;
   readonly inboxPrefix: string;
-  readonly extendAckWait: boolean;
   readonly consumerName: ((subscription: ConsumerIdentity) => string) | undefined;
   /** The operator manages the consumers, and they are never changed. */
   readonly hasExternalConsumers: boolean;
@@ -136,7 +128,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
       onPinLost: () => this.pinned?.standBy(),
       onLeaderChange: () => this.pinned?.onLeaderChange(),
     });
-    this.Message = host.extendAckWait || request.extendAckWait === true ? ExtendableMessage : JetStreamMessage;
+    this.Message = JetStreamMessage;
     if (request.singleActive === true) {
       this.Message = PinnedMessage;
       this.pinned = this.createPinnedClient();

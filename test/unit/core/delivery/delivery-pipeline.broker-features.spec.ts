@@ -78,6 +78,21 @@ describe('on a broker that supports in-progress acks, the pipeline', () => {
     expect(reported).toEqual([1, 2]);
   });
 
+  it.each([true, false])(
+    'follows a limit whose mayOutlastAckWait is %s, also for a replay',
+    async (mayOutlastAckWait) => {
+      const limit = { burst: 1, mayOutlastAckWait, tryTake: () => false, cancel: () => undefined };
+      const { clock, pipeline } = new PipelineHarness({ ackWaitMs: 3_000 }, () => limit);
+      const extended: string[] = [];
+      const extend = (name: string) => () => Promise.resolve(extended.push(name) > 0);
+      pipeline.accept(Object.assign(makeMessage(1), { extend: extend('delivered') }));
+      const carrier = { message: { extend: extend('replayed') }, ackDeadlineMs: Infinity, extended: () => undefined };
+      pipeline.take(makeMessage(2), { kind: 'replayed', carrier });
+      await clock.advance(1_000);
+      expect(extended).toEqual(mayOutlastAckWait ? ['delivered', 'replayed'] : []);
+    },
+  );
+
   it('allows an in-process retry within the extended ack wait', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 3_000, retry: { attempts: 2, delayMs: 100 } });
     pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve(true) }));

@@ -235,7 +235,7 @@ describe('a handler that hangs', () => {
   it('is no stall with extendAckWait, and its signal aborts when it is given up on request', async () => {
     const signals: AbortSignal[] = [];
     const handle = (_id: number, { signal }: StanContext) => (signals.push(signal), hang());
-    const { server, deliver, requestDeadLetter } = await startService(handle, { deadLetter }, { extendsAckWait: true });
+    const { server, deliver, requestDeadLetter } = await startService(handle, { deadLetter }, { allowsLongRuns: true });
     await deliver([1]);
     vi.advanceTimersByTime(ackWaitMs * 10);
     expect([server.problems(), signals[0]?.aborted]).toEqual([[], false]);
