@@ -2,6 +2,7 @@ import type { DriverMessage } from '../driver/driver.js';
 import { isSharedGroup } from '../options/shared-group.js';
 import { queueMicrotask } from '../util/clock.js';
 import { PeriodicTask } from '../util/periodic-task.js';
+import { WarningFilter } from '../util/warning-filter.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable } from './event-table.js';
@@ -19,7 +20,7 @@ export class AckWaits {
   /** The last event of that read whose handler finished synchronously. */
   private lastOfRead: TrackedEvent | undefined = undefined;
   private slowestRunMs = 0;
-  private hasWarned = false;
+  private readonly warnings = new WarningFilter();
   private orderWarnedAtMs = -Infinity;
 
   constructor(
@@ -95,9 +96,7 @@ export class AckWaits {
   }
 
   warnOnce(message: DriverMessage, tookMs: number): void {
-    if (this.hasWarned) return;
-    this.hasWarned = true;
-    this.warn(message, tookMs);
+    if (this.warnings.allows()) this.warn(message, tookMs);
   }
 
   private isExtended({ pending }: TrackedEvent): boolean {

@@ -1,5 +1,6 @@
 import { describeValue } from '../errors/describe.js';
 import { InvalidHeadersError } from '../errors/publish.js';
+import { WarningFilter } from '../util/warning-filter.js';
 
 /**
  * Event headers. Names have 1 to 64 lower-case letters, digits, `-`, `_` and `.`, and begin with a letter or a digit;
@@ -160,13 +161,12 @@ export function decodeHeaders(text: string): ReadonlyMap<string, string> {
   return headers;
 }
 
-let hasWarned = false;
+const warnings = new WarningFilter();
 
 /** The event is still handled, but without its id and trace. Warns once per process. */
 function warnOfNewerHeaders(text: string): void {
   const [newer] = newerPrefix.exec(text) ?? [];
-  if (newer === undefined || hasWarned || text.startsWith(headersPrefix)) return;
-  hasWarned = true;
+  if (newer === undefined || text.startsWith(headersPrefix) || !warnings.allows()) return;
   process.emitWarning(
     `an event has headers of a newer release of nestjs-stan (${newer}); this one reads stan-headers/1, and handles the event without its headers`,
   );

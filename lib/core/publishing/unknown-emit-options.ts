@@ -2,6 +2,7 @@ import { describeValue } from '../errors/describe.js';
 import { nearestName } from '../errors/nearest-name.js';
 import { isObject } from '../options/rules.js';
 import type { StanEmitOptions } from '../payload/headers.js';
+import { WarningFilter } from '../util/warning-filter.js';
 
 /** Typed so that a new option which is missing here fails to compile. */
 const isOption: Record<keyof StanEmitOptions, true> = {
@@ -15,30 +16,23 @@ const isOption: Record<keyof StanEmitOptions, true> = {
 const names = Object.keys(isOption);
 const known: ReadonlySet<string> = new Set(names);
 
-/** Option names may come from user data, so the set of warnings is bounded. */
-const maxWarnings = 100;
-
 /**
  * Returns a check that warns once per unknown option. It does not throw, because some programs pass their own objects
  * with unrelated properties. It returns the options, or `undefined` for a non-object: strings and arrays have a method `at`.
  */
 export function createUnknownOptionCheck(warn: (text: string) => void): EmitOptionsCheck {
-  const warned = new Set<string>();
-  const warnOnce = (name: string, text: () => string): void => {
-    if (warned.has(name) || warned.size >= maxWarnings) return;
-    warned.add(name);
-    warn(text());
-  };
+  const warnings = new WarningFilter(100);
   return (options) => {
     if (options === undefined) return undefined;
     if (!isObject(options)) {
-      const received = describeValue(options);
-      warnOnce('', () => `the options of an event are an object, such as { id: '17' }: ${received} is ignored`);
+      if (warnings.allows())
+        warn(`the options of an event are an object, such as { id: '17' }: ${describeValue(options)} is ignored`);
       return undefined;
     }
     for (const name in options) {
       if (known.has(name) || (options as Readonly<Record<string, unknown>>)[name] === undefined) continue;
-      warnOnce(name, () => `events have no option ${describeValue(name)}, so it is ignored: ${hintFor(name)}`);
+      if (warnings.allows(name))
+        warn(`events have no option ${describeValue(name)}, so it is ignored: ${hintFor(name)}`);
     }
     return options;
   };

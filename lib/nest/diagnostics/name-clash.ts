@@ -3,6 +3,7 @@ import { diffHandlers, haveCommonSubject, listHandlers, MemberDiscovery } from '
 import type { GroupHandlers, HandlerBySubject } from '../../core/instances/group-members.js';
 import { getQueriedCluster } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Bounds memory if another service keeps restarting with different handlers. */
@@ -14,7 +15,7 @@ const maxReported = 100;
  */
 export class NameClashDetector {
   private readonly own: GroupHandlers;
-  private readonly reported = new Set<string>();
+  private readonly warnings = new WarningFilter(maxReported);
 
   constructor(
     private readonly options: ResolvedServerOptions,
@@ -48,9 +49,7 @@ export class NameClashDetector {
     const isByName = group === this.options.service;
     // Without a common subject, only a shared service name does harm: dead letters and pauses are derived from it.
     if (!isByName && !haveCommonSubject(own, others)) return false;
-    const key = JSON.stringify([group, [...others]]);
-    if (this.reported.has(key) || this.reported.size >= maxReported) return true;
-    this.reported.add(key);
+    if (!this.warnings.allows(JSON.stringify([group, [...others]]))) return true;
     this.warn(
       `another program runs as "${group}" and handles ${listHandlers(found.other)}. Unless it is another release of this service, ` +
         `give it a ${isByName ? 'name' : 'queueGroup and a durableName'} of its own: each of the two gets only some of the ` +

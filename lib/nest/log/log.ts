@@ -5,6 +5,7 @@ import { inspect, styleText } from 'node:util';
 import { describeError, ignoreRejection } from '../../core/errors/describe.js';
 import { printable, printableStack } from '../../core/errors/printable.js';
 import { isPromise } from '../../core/payload/codec.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 
 type Level = 'log' | 'error' | 'warn' | 'debug' | 'verbose' | 'fatal';
 
@@ -14,7 +15,7 @@ type Level = 'log' | 'error' | 'warn' | 'debug' | 'verbose' | 'fatal';
  */
 export class SafeLogger extends Logger {
   private readonly guards = new WeakMap<LoggerService, LoggerService>();
-  private hasWarned = false;
+  private readonly warnings = new WarningFilter();
   private fieldsWanted: boolean | undefined;
 
   /** If `target` is given, it receives the lines instead of the application's logger. */
@@ -113,8 +114,7 @@ export class SafeLogger extends Logger {
 
   private warnOfFailure(thrown: unknown): void {
     ignoreRejection(thrown);
-    if (this.hasWarned) return;
-    this.hasWarned = true;
+    if (!this.warnings.allows()) return;
     process.emitWarning("the application's logger failed; log lines of nestjs-stan are lost", 'StanLoggerWarning');
   }
 }

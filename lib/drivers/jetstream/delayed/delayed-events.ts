@@ -1,5 +1,6 @@
 import { errorText } from '../../../core/errors/describe.js';
 import { covers, isPattern } from '../../../core/options/subject-patterns.js';
+import { WarningFilter } from '../../../core/util/warning-filter.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { configurationError, holds, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
@@ -55,7 +56,7 @@ export class DelayedEvents {
   private readonly wildcardPatterns = new Set<string>();
   /** The last setup of each target: concurrent updates of a stream overwrite each other. */
   private readonly setups = new Map<string, Promise<unknown>>();
-  private readonly warned = new Set<string>();
+  private readonly warnings = new WarningFilter();
   /** Of the schedule stream at the last check, plus the events admitted since. */
   private usage = { bytes: 0, maxBytes: Infinity };
 
@@ -274,9 +275,8 @@ export class DelayedEvents {
   }
 
   private warnOnce(pattern: string, error: JetStreamApiError): void {
-    if (this.warned.has(error.message)) return;
-    this.warned.add(error.message);
-    this.host.reconnector.emit({ type: 'warning', error: toDelayedWarning(pattern, error) });
+    if (this.warnings.allows(error.message))
+      this.host.reconnector.emit({ type: 'warning', error: toDelayedWarning(pattern, error) });
   }
 
   private serialize<Result>(target: string, task: () => Promise<Result>): Promise<Result> {

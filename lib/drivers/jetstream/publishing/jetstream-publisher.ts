@@ -6,6 +6,7 @@ import { PayloadTooLargeError, PublishRefusedError } from '../../../core/errors/
 import { queueMicrotask, systemClock } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { EncodedData } from '../../../core/util/encoded-data.js';
+import { WarningFilter } from '../../../core/util/warning-filter.js';
 import { OpenAttempts } from '../../shared/open-attempts.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';
@@ -63,7 +64,7 @@ export class JetStreamPublisher implements StreamRouter {
   /** The start of the last command, up to the number in its reply subject, as a byte string. */
   private command = '';
   private commandSubject = '';
-  private hasWarnedOfSize = false;
+  private readonly warnings = new WarningFilter();
   /** The attempts that were open at an earlier time, and when they are discarded. */
   private abandon = { upTo: 0, atMs: 0 };
 
@@ -248,8 +249,7 @@ export class JetStreamPublisher implements StreamRouter {
     const limitBytes = Math.min(this.host.connection()?.info?.max_payload ?? Infinity, stream.maxMessageBytes);
     const headerBytes = headerText.length + lines.length + id.length + scheduleBytes;
     if (data.length <= JetStreamPublisher.maxDataBytes(limitBytes, headerBytes)) return lines;
-    if (!this.hasWarnedOfSize) this.host.onWarning(toPlainHeadersWarning(subject, limitBytes));
-    this.hasWarnedOfSize = true;
+    if (this.warnings.allows()) this.host.onWarning(toPlainHeadersWarning(subject, limitBytes));
     return '';
   }
 
