@@ -1,3 +1,5 @@
+import { isDoneWithin } from '../../core/util/clock.js';
+
 /** The time limit of one call. */
 export class Deadline {
   private readonly endMs: number;
@@ -11,11 +13,10 @@ export class Deadline {
   }
 
   /** Resolves with false if the time is over before `work` is. The work continues. */
-  waitFor(work: Promise<unknown>, minMs = 0): Promise<boolean> {
-    if (this.endMs === Infinity) return work.then(() => true);
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(resolve, Math.max(minMs, this.endMs - performance.now()), false);
-      void work.then(() => resolve(true), reject).finally(() => clearTimeout(timer));
-    });
+  async waitFor(work: Promise<unknown>, minMs = 0): Promise<boolean> {
+    const leftMs = Math.max(minMs, this.endMs - performance.now());
+    if (leftMs !== Infinity && !(await isDoneWithin(leftMs, work))) return false;
+    await work;
+    return true;
   }
 }

@@ -1,9 +1,8 @@
 import { setMaxListeners } from 'node:events';
-import { setTimeout as delay } from 'node:timers/promises';
 import pLimit from 'p-limit';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
-import { pauseFor, systemClock } from '../../core/util/clock.js';
+import { isDoneWithin, pauseFor, systemClock } from '../../core/util/clock.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import type { Channelz, Storez } from '../../stan-monitoring/index.js';
 import { readChannels } from '../endpoints/channel-state.js';
@@ -112,7 +111,7 @@ class Copier {
       this.stopped.abort();
 
       // A subscription that is waiting for an unreachable server ends only when its session closes.
-      await Promise.race([Promise.all(this.running), delay(closeWithinMs, undefined, { ref: false })]);
+      await isDoneWithin(closeWithinMs, Promise.all(this.running));
       await this.driver.close();
       await Promise.all(this.running);
     }

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { isDoneWithin } from '../../core/util/clock.js';
 import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import { getPrivateSubjects } from '../endpoints/private-subjects.js';
@@ -27,18 +27,11 @@ export async function fillGap(
   const { gaps } = getPrivateSubjects(stream.channel, stream);
   for (let next = from; next < to && !signal.aborted; next += writesAtOnce) {
     const batch = Array.from({ length: Math.min(writesAtOnce, to - next) }, (_, index) => next + index);
-    await withTimeout(Promise.all(batch.map((sequence) => write(writer, gaps, sequence))));
+    const written = Promise.all(batch.map((sequence) => write(writer, gaps, sequence)));
+    if (!(await isDoneWithin(silenceMs, written))) throw createNoReplyError();
+    await written;
   }
   await jetstream.api.purgeStream(stream.name, { filter: gaps });
-}
-
-async function withTimeout(written: Promise<unknown>): Promise<void> {
-  const isOver = new AbortController();
-  const silence = delay(silenceMs, undefined, { signal: isOver.signal }).then(() =>
-    Promise.reject(createNoReplyError()),
-  );
-  silence.catch(() => undefined);
-  await Promise.race([written, silence]).finally(() => isOver.abort());
 }
 
 function write(writer: StreamWriter, subject: string, sequence: number): Promise<void> {

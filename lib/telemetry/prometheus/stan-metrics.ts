@@ -7,7 +7,7 @@ import type { EventParkedEvent } from '../../core/exactly-once/gated-handler.js'
 import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
 import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { EventsLostEvent } from '../../core/reports/lost-events.js';
-import type { ParkedStream } from '../../core/store/event-store.js';
+import { isDoneWithin } from '../../core/util/clock.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
@@ -154,7 +154,8 @@ export class StanMetrics {
   /** Never rejects, and takes at most `parkedTimeoutMs`: the other metrics must not depend on the database. */
   private async readParked(): Promise<void> {
     const { parkedEvents, oldestParked } = this.set;
-    const found = await within(parkedTimeoutMs, Promise.all(this.servers.map((server) => server.parkedByStream())));
+    const reading = Promise.all(this.servers.map((server) => server.parkedByStream())).catch(() => []);
+    const found = (await isDoneWithin(parkedTimeoutMs, reading)) ? await reading : [];
     for (const gauge of [parkedEvents, oldestParked]) gauge.reset();
     const sinceMs = new Map<string, number>();
     for (const one of found.flat()) {
@@ -186,20 +187,6 @@ export class StanMetrics {
       ...this.clients.map((_, index) => toClientLabel('client', index)),
     ];
     for (const client of names) sessionUp.set({ client }, this.statuses.get(client) === 'connected' ? 1 : 0);
-  }
-}
-
-/** Resolves with an empty list on a timeout or an error. */
-async function within(ms: number, found: Promise<(readonly ParkedStream[])[]>): Promise<(readonly ParkedStream[])[]> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never[]>((resolve) => (timer = setTimeout(() => resolve([]), ms)));
-  try {
-    return await Promise.race([found, late]);
-  } catch {
-    return [];
-  } finally {
-    clearTimeout(timer);
-    found.catch(() => undefined);
   }
 }
 
