@@ -5,7 +5,6 @@ import { NestFactory } from '@nestjs/core';
 import { MessagePattern, Payload, RpcException } from '@nestjs/microservices';
 import { ClientStan, StanModule, startService } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
-import { firstValueFrom } from 'rxjs';
 
 const broker = await StanBroker.start({ port: 0 });
 const connection = { clusterId: broker.clusterId, servers: broker.url };
@@ -34,7 +33,7 @@ const checkout = await NestFactory.createApplicationContext(CheckoutModule, { lo
 
 for (const seat of ['A1', 'Z9']) {
   try {
-    const cents = await firstValueFrom(checkout.get(ClientStan).send<number>('price.get', { seat }));
+    const cents = await checkout.get(ClientStan).sendAsync<number>('price.get', { seat });
     console.log(`seat ${seat} costs ${cents} cents`);
   } catch (error) {
     console.log('no price:', error);

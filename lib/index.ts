@@ -8,6 +8,7 @@ export { ServerStan } from './nest/server-stan.js';
 export { StanBatch, type StanBatchWrite } from './nest/stan-batch.js';
 export type { StanBatchOptions } from './core/options/batch.js';
 export { StanContext, StanTransaction } from './nest/stan-context.js';
+export { StanRequestContext } from './nest/requests/request-context.js';
 export { StanEventPattern, STAN_TRANSPORT } from './nest/stan-event-pattern.js';
 export { StanParked } from './nest/stan-parked.js';
 export type { StanParkedQuery } from './nest/stan-parked.js';
@@ -268,5 +269,5 @@ export {
   type PublishFailureDetails,
   type PublishTimeoutFacts,
 } from './core/errors/publish.js';
-export { NoReplyError, NoRespondersError } from './core/errors/requests.js';
+export { NoReplyError, NoRespondersError, ServiceError, type ServiceErrorDetails } from './core/errors/requests.js';
 export { StanError, type StanErrorCode } from './core/errors/base.js';

@@ -7,7 +7,12 @@ import { join } from 'node:path';
 const root = join(import.meta.dirname, '..');
 const ranges = process.argv.length > 2 ? process.argv.slice(2) : ['11.0.0', '11', '12'];
 const packages = ['common', 'core', 'microservices', 'platform-express'].map((name) => `@nestjs/${name}`);
-const tests = ['test/unit/nest/patches', 'test/unit/nest/metadata', 'test/contract/requests/replies.spec.ts'];
+const tests = [
+  'test/unit/nest/patches',
+  'test/unit/nest/metadata',
+  'test/contract/requests/replies.spec.ts',
+  'test/contract/requests/failures.spec.ts',
+];
 const projects = ['--project', 'unit', '--project', 'contract'];
 
 const results = ranges.map((range) => {

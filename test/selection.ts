@@ -49,7 +49,7 @@ export const slow = {
     'pause',
     'recurring-events',
     'rejected-events',
-    'requests/replies',
+    'requests/{failures,replies}',
     'retries',
     'service-roles',
     'sources',
@@ -67,6 +67,7 @@ const brokerIndependent = specs('contract', [
   'interceptors',
   'observe/opentelemetry-metrics',
   'other-transports',
+  'requests/failures',
 ]);
 
 /** Left out of the gate, by project. The weekly workflow runs them with `bash .ci/run --full`. */

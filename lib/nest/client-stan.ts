@@ -1,6 +1,7 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import { ClientProxy } from '@nestjs/microservices';
 import type { ReadPacket, WritePacket } from '@nestjs/microservices';
+import { lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
@@ -18,6 +19,7 @@ import { resolveClientOptions } from '../core/options/resolve-server.js';
 import type { ResolvedClientOptions, StanClientOptions } from '../core/options/server-and-client.js';
 import { createEncoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
+import { PacketEncoder } from '../core/payload/packet-encoder.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { Publisher } from '../core/publishing/publisher.js';
@@ -165,7 +167,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   /**
    * Sends a request over core NATS for each subscription to the result, and emits every reply. A request is neither
    * stored nor retried. The observable errors with the handler's `RpcException`, or with a `StanError` such as
-   * `NoRespondersError` or `NoReplyError`. To send headers, pass a `NatsRecord` from Nest's `NatsRecordBuilder` as `data`.
+   * `NoRespondersError` or `NoReplyError`. For a handler with one reply or none, use `sendAsync()`.
    */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Nest's defaults
   override send<TResult = any, TInput = any>(
@@ -173,7 +175,18 @@ export class ClientStan<TEvents extends Record<string, any> = any>
     data?: TInput,
     options?: StanSendOptions,
   ): Observable<TResult> {
-    return sendRequest(this.requestSender, pattern, data, options) as Observable<TResult>;
+    return sendRequest(this.requestSender, { pattern, data, options, isStream: true }) as Observable<TResult>;
+  }
+
+  /**
+   * Sends a request at once. Resolves with the reply, or with `undefined` if the handler returns nothing, and rejects
+   * with the errors of `send()`. If the handler returns an observable, resolves with its last value; the timeout covers
+   * all of them.
+   */
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- as for send()
+  sendAsync<TResult = any, TInput = any>(pattern: unknown, data?: TInput, options?: StanSendOptions): Promise<TResult> {
+    const replies = sendRequest(this.requestSender, { pattern, data, options, isStream: false });
+    return lastValueFrom(replies, { defaultValue: undefined }) as Promise<TResult>;
   }
 
   /**
@@ -303,6 +316,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
 
   private makeRequestSender(): RequestSender {
     const { requestTimeoutMs, telemetry } = this.options;
+    const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
       telemetry:
@@ -313,7 +327,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
         this.onDispatchHook === undefined ? undefined : this.getDispatchMetadata(pattern, data),
       openClient: () => {
         if (this.closing !== undefined) throw new StanClosedError('send a request');
-        return this.openConnection().openRequests();
+        return this.openConnection().openRequests(encoder);
       },
     };
   }

@@ -123,9 +123,11 @@ export class PublishBufferFullError extends StanError {
   }
 }
 
+export type MessageKind = 'event' | 'request' | 'reply';
+
 /** Used only in the message. */
 interface MessageKindOptions extends ErrorOptions {
-  readonly kind?: 'event' | 'request' | 'reply';
+  readonly kind?: MessageKind;
 }
 
 /**

@@ -1,4 +1,6 @@
 import { StanError } from './base.js';
+import { errorText } from './describe.js';
+import { printable } from './printable.js';
 import { PayloadTooLargeError } from './publish.js';
 
 /**
@@ -38,6 +40,42 @@ export class NoReplyError extends StanError {
       `no reply to the request to "${subject}": ${reason}; its handler may have run, so repeat it only if that is safe`,
       options,
     );
+  }
+}
+
+/**
+ * The error that a service has replied with.
+ * @publicApi
+ */
+export interface ServiceErrorDetails extends ErrorOptions {
+  readonly serviceCode: string;
+  readonly description: string;
+  readonly body?: unknown;
+}
+
+/**
+ * A service has replied with an error in the headers of the NATS services API, as services in other languages do. Only
+ * on JetStream: the client of NATS Streaming receives no headers.
+ * @publicApi
+ */
+export class ServiceError extends StanError {
+  readonly code = 'STAN_SERVICE_ERROR';
+  /** The header `Nats-Service-Error-Code`, such as `'402'`; empty if the reply has none. */
+  readonly serviceCode: string;
+  /** The header `Nats-Service-Error`. */
+  readonly description: string;
+  /** The payload of the reply: parsed if it is JSON, otherwise its text; `undefined` if it is empty. */
+  readonly body: unknown;
+
+  constructor(
+    readonly subject: string,
+    { serviceCode, description, body, ...options }: ServiceErrorDetails,
+  ) {
+    const shown = printable(errorText(`${serviceCode} ${description}`.trim(), 500));
+    super(`the service replied to the request to "${subject}" with an error: ${shown}`, options);
+    this.serviceCode = serviceCode;
+    this.description = description;
+    this.body = body;
   }
 }
 

@@ -3,6 +3,7 @@ import { types } from 'node:util';
 
 import { describeValue, errorText } from '../errors/describe.js';
 import { SerializationFailedError } from '../errors/publish.js';
+import type { MessageKind } from '../errors/publish.js';
 import type { StanDeserializer, StanSerializer } from '../options/server-and-client.js';
 import { encodeText } from '../util/encoded-data.js';
 import type { EncodedData } from '../util/encoded-data.js';
@@ -54,12 +55,12 @@ export function createEncoder(serializer: StanSerializer | undefined, warn?: (te
 }
 
 /** Logs a warning once for each subject and topic. */
-type WarnOnce = (subject: string, topic: string, text: string) => void;
+export type WarnOnce = (subject: string, topic: string, text: string) => void;
 
 /** Bounds memory when subjects or property names are dynamic. */
 const maxWarnings = 200;
 
-function oncePerTopic(warn: (text: string) => void): WarnOnce {
+export function oncePerTopic(warn: (text: string) => void): WarnOnce {
   const warned = new Set<string>();
   return (subject, topic, text) => {
     const key = JSON.stringify([subject, topic]);
@@ -238,11 +239,15 @@ function checkWrapper(subject: string, data: object, warnOnce: WarnOnce): void {
   }
 }
 
-function toSerializationError(data: unknown, error: unknown): SerializationFailedError {
+export function toSerializationError(
+  data: unknown,
+  error: unknown,
+  kind: MessageKind = 'event',
+): SerializationFailedError {
   if (isSerializationError(error)) return error;
   const path = findUnserializablePath(data);
   const prefix = path === '' ? '' : `${describeValue(path)}: `;
-  return new SerializationFailedError(prefix + firstLine(errorText(error)), { cause: error });
+  return new SerializationFailedError(prefix + firstLine(errorText(error)), { kind, cause: error });
 }
 
 /** A `toJSON` may throw anything, even a revoked proxy. */

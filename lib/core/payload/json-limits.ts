@@ -2,6 +2,7 @@ import { types } from 'node:util';
 
 import { ignoreRejection } from '../errors/describe.js';
 import { SerializationFailedError } from '../errors/publish.js';
+import type { MessageKind } from '../errors/publish.js';
 import type { EncodedData } from '../util/encoded-data.js';
 
 const lossesByPayload = new WeakMap<Uint8Array, readonly Loss[]>();
@@ -27,15 +28,16 @@ export function emptiedIn(payload: EncodedData): readonly string[] | undefined {
 }
 
 /** Finds properties that JSON silently turns into `{}`; throws if that happens to the data as a whole. */
-export function findLosses(data: unknown): readonly Loss[] {
+export function findLosses(data: unknown, kind: MessageKind = 'event'): readonly Loss[] {
+  const verb = kind === 'event' ? 'emit' : 'send';
   const losses: Loss[] = [];
   let isWhole = true;
   walkJson(data, (path, name, value) => {
     const isData = isWhole;
     isWhole = false;
-    const reason = typeof value === 'object' && value !== null ? emptyJsonReason(value) : undefined;
+    const reason = typeof value === 'object' && value !== null ? emptyJsonReason(value, verb) : undefined;
     if (reason === undefined) return;
-    if (isData) throw new SerializationFailedError(reason);
+    if (isData) throw new SerializationFailedError(reason, { kind });
     losses.push({ path, name, reason });
   });
   return losses;
@@ -94,7 +96,7 @@ function joinPath(parent: string, name: string): string {
  */
 export function assertEmittable(data: unknown): void {
   if (typeof data !== 'object' || data === null) return;
-  const reason = pendingReason(data);
+  const reason = pendingReason(data, 'emit');
   if (reason === undefined) return;
   throw new SerializationFailedError(reason);
 }
@@ -103,17 +105,17 @@ export function assertEmittable(data: unknown): void {
  * Why JSON would lose the contents of a value, completing "the data cannot be serialized: …"; `undefined` if it keeps them.
  * JSON.stringify has already replaced values that have a `toJSON`.
  */
-function emptyJsonReason(value: object): string | undefined {
-  const reason = pendingReason(value);
+function emptyJsonReason(value: object, verb: string): string | undefined {
+  const reason = pendingReason(value, verb);
   if (reason !== undefined) return reason;
   if (Object.keys(value).length > 0) return undefined;
   if (types.isMap(value) || types.isSet(value))
-    return 'JSON cannot represent a Map or a Set; emit an array or an object made from it';
-  if (types.isNativeError(value)) return 'JSON cannot represent an Error; emit its message';
+    return `JSON cannot represent a Map or a Set; ${verb} an array or an object made from it`;
+  if (types.isNativeError(value)) return `JSON cannot represent an Error; ${verb} its message`;
   return undefined;
 }
 
-function pendingReason(value: object): string | undefined {
+function pendingReason(value: object, verb: string): string | undefined {
   if (types.isProxy(value)) return undefined;
   // Named reads use V8's inline caches; computed reads are slower.
   const { then, subscribe, next } = value as { then?: unknown; subscribe?: unknown; next?: unknown };
@@ -122,9 +124,9 @@ function pendingReason(value: object): string | undefined {
     return 'it is a promise; await it first';
   }
   if (typeof subscribe === 'function' && isMethod(value, 'pipe'))
-    return 'it is an observable; emit its value, for example with firstValueFrom()';
+    return `it is an observable; ${verb} its value, for example with firstValueFrom()`;
   if (typeof next === 'function' && (isMethod(value, Symbol.iterator) || isMethod(value, Symbol.asyncIterator)))
-    return 'it is an iterator; emit its values';
+    return `it is an iterator; ${verb} its values`;
   return undefined;
 }
 

@@ -1,5 +1,6 @@
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import type { ResolvedClientOptions } from '../../core/options/server-and-client.js';
+import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import { systemClock } from '../../core/util/clock.js';
 import { RequestClient } from '../requests/request-client.js';
@@ -43,8 +44,8 @@ export class ClientConnection {
     this.resolveConnected(this.driver.connect());
   }
 
-  openRequests(): RequestClient {
-    return (this.requests ??= new RequestClient(this.driver));
+  openRequests(encoder: PacketEncoder): RequestClient {
+    return (this.requests ??= new RequestClient(this.driver, encoder));
   }
 
   /** Fails pending publishes and requests, and closes the connection. Listeners still receive its last events. Never rejects. */

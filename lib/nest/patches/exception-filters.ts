@@ -1,4 +1,5 @@
 import type { ArgumentsHost } from '@nestjs/common';
+import type { BaseRpcExceptionFilter } from '@nestjs/microservices';
 import { throwError } from 'rxjs';
 import type { Observable } from 'rxjs';
 
@@ -7,6 +8,8 @@ import { isError } from '../../core/errors/describe.js';
 import { installedVersion } from '../../core/errors/installed-version.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { isPromise } from '../../core/payload/codec.js';
+import { recordException, StanRequestContext } from '../requests/request-context.js';
+import { internalErrorMessage, isPublicException, toErrorReply } from '../requests/request-failure.js';
 import { isStanContext } from '../stan-context.js';
 import { patchMethod } from './patch-method.js';
 
@@ -15,6 +18,7 @@ import { patchMethod } from './patch-method.js';
  *
  * Nest's default filter logs every unknown error and replaces it with "Internal server error". That suits RPC replies to
  * untrusted callers, but a dead letter could not name its cause, and every redelivery would log the same stack again.
+ * The caller of a request still gets that reply, but the transport logs the error, since Nest logs no `HttpException`.
  * Handlers of other transports keep Nest's behaviour.
  * @param prototype - of BaseRpcExceptionFilter
  * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if it has no `catch()`
@@ -25,7 +29,14 @@ export function patchBaseExceptionFilter(prototype: object): void {
     'catch',
     (original) =>
       function (exception, host, ...rest) {
-        if (isStanContext(host.getArgByIndex<unknown>(1))) return failWith(exception);
+        const context = host.getArgByIndex<unknown>(1);
+        if (isStanContext(context)) return failWith(exception);
+        if (context instanceof StanRequestContext && !isPublicException(exception)) {
+          recordException(context, exception);
+          const isOverridden =
+            Reflect.get(this as object, unknownErrorMethod) !== Reflect.get(prototype, unknownErrorMethod);
+          if (!isOverridden) return failWith(toErrorReply(internalErrorMessage));
+        }
         return original.call(this, exception, host, ...rest);
       },
   );
@@ -37,6 +48,9 @@ export function patchBaseExceptionFilter(prototype: object): void {
     { got: Reflect.get(prototype, 'catch') },
   );
 }
+
+/** A subclass overrides it to choose its own reply. */
+const unknownErrorMethod: keyof BaseRpcExceptionFilter = 'handleUnknownError';
 
 /**
  * Fails the event if one of the app's exception filters throws, rejects or returns an error, as filters for GraphQL do.
@@ -63,6 +77,7 @@ function passFailures(handle: Handle): Handle {
     // The filter may convert the error to a string, which does not say whether a retry can succeed.
     const context = (host as Partial<ArgumentsHost>).getArgByIndex?.<unknown>(1);
     if (isStanContext(context)) (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);
+    else if (context instanceof StanRequestContext) recordException(context, exception);
     const check = (result: unknown): unknown =>
       isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
     try {

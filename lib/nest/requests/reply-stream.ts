@@ -4,8 +4,13 @@ import type { Observable } from 'rxjs';
 
 import type { Driver } from '../../core/driver/driver.js';
 import { isError } from '../../core/errors/describe.js';
+import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { queueMicrotask } from '../../core/util/clock.js';
-import type { SafeLogger } from '../log/log.js';
+import { takeExceptions } from './request-context.js';
+import type { StanRequestContext } from './request-context.js';
+import { internalErrorMessage, isPublicException, toErrorReply } from './request-failure.js';
+import type { RequestFailure } from './request-failure.js';
+import type { RequestHandler } from './request-handlers.js';
 import { toHeaderList } from './request-headers.js';
 
 /** Sends the replies to one request: every value of its handler in Nest's format, or the first one as bare JSON. */
@@ -16,35 +21,36 @@ export class ReplyStream {
   /** The channel's `connectionLosses` at the first reply; -1 if that reply was dropped. */
   private lossesAtFirstReply: number | undefined;
   private unsubscribe: Subject<void> | undefined;
-  private settle: ((failure: unknown) => void) | undefined;
+  private settle: ((failure: RequestFailure | undefined) => void) | undefined;
 
   /** @param id - of Nest's packet; `undefined` for a plain client */
   constructor(
     private readonly channel: ReplyChannel,
-    private readonly handlerName: string,
+    readonly handler: RequestHandler,
+    readonly context: StanRequestContext,
     private readonly replyTo: string,
     private readonly id: string | number | undefined,
   ) {}
 
-  /** Calls the handler and sends its result. Settles after the last reply, and rejects if that was an error. */
+  /** Calls the handler and sends its result. Settles after the last reply, and rejects with the cause of a failure. */
   send(callHandler: () => unknown): Promise<void> {
     if (this.isEnded) return Promise.resolve();
     return new Promise((resolve, reject) => {
       // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- Nest's filters fail with plain values
-      this.settle = (failure) => (failure === undefined ? resolve() : reject(failure));
+      this.settle = (failure) => (failure === undefined ? resolve() : reject(failure.error));
       void this.run(callHandler);
     });
   }
 
   /** Ends the request with an error that the caller may read. */
-  reject(message: string, cause: unknown = new Error(message)): void {
-    this.write({ err: { status: 'error', message }, isDisposed: true }, cause);
+  reject(kind: 'rejected' | 'interrupted', message: string): void {
+    this.write({ err: toErrorReply(message), isDisposed: true }, { kind, error: new Error(message) });
   }
 
   private async run(callHandler: () => unknown): Promise<void> {
     try {
       const result = await callHandler();
-      if (!isObservable(result)) this.write({ response: result, isDisposed: true });
+      if (!isObservable(result)) this.complete(this.toPacket(result));
       else if (!this.isEnded) this.stream(result);
     } catch (error) {
       this.rejectInternal(error);
@@ -56,36 +62,57 @@ export class ReplyStream {
     values.pipe(takeUntil(this.unsubscribe)).subscribe({
       next: (response) => {
         this.flush();
-        this.held = { response };
+        this.held = this.toPacket(response);
         queueMicrotask(() => this.flush());
       },
       error: (error: unknown) => {
         this.flush();
-        if (isForCaller(error)) this.write({ err: error, isDisposed: true }, error);
+        if (isForCaller(error)) this.rejectWith(error);
         else this.rejectInternal(error);
       },
-      complete: () => this.write({ ...this.held, isDisposed: true }),
+      complete: () => this.complete(this.held),
     });
+  }
+
+  private toPacket(response: unknown): Packet {
+    // A value after an exception is a filter's fallback, so the exception is handled.
+    if (response !== undefined) takeExceptions(this.context);
+    return { response };
   }
 
   private flush(): void {
     const { held } = this;
     this.held = undefined;
-    if (held !== undefined) this.write(held);
+    // A plain client gets only the first value.
+    if (held !== undefined && this.id === undefined) this.complete(held);
+    else if (held !== undefined) this.write(held);
   }
 
-  private rejectInternal(error: unknown): void {
-    this.channel.log.failed(this.handlerName, error);
-    this.reject(internalError, error ?? undefined);
+  private complete(last: Packet | undefined): void {
+    const exceptions = takeExceptions(this.context);
+    const failure = exceptions.length === 0 ? undefined : ({ kind: 'swallowed', error: exceptions[0] } as const);
+    this.write({ response: last?.response, isDisposed: true }, failure);
   }
 
-  private write(packet: Packet, failure?: unknown): void {
+  /** Sends the error that the exception filters have chosen. */
+  private rejectWith(err: unknown): void {
+    const [error = err, ...replacements] = takeExceptions(this.context);
+    const isExplained = err !== internalErrorMessage && (err as Error).message !== internalErrorMessage;
+    this.write({ err, isDisposed: true }, { kind: isExplained ? 'rejected' : 'internal', error, replacements });
+  }
+
+  private rejectInternal(thrown: unknown): void {
+    const [error, ...replacements] = new Set([...takeExceptions(this.context), thrown]);
+    this.write(internalErrorPacket, { kind: 'internal', error, replacements });
+  }
+
+  private write(packet: Packet, failure?: RequestFailure): void {
     if (this.isEnded) return;
     const { driver, connectionLosses } = this.channel;
     const mayHaveGap = (this.lossesAtFirstReply ?? connectionLosses) !== connectionLosses;
     // While disconnected, the error would be lost like the replies.
     if (mayHaveGap && packet.err === undefined && driver.core.isUp()) {
-      this.reject('The service lost its connection between two replies');
+      this.reject('interrupted', 'The service lost its connection between two replies');
       return;
     }
     this.lossesAtFirstReply ??= driver.core.isUp() ? connectionLosses : -1;
@@ -93,37 +120,39 @@ export class ReplyStream {
       this.publish(packet);
     } catch (error) {
       // Not even this short reply can be sent, for example to an illegal reply subject.
-      if (isInternalError(packet)) this.end(error);
+      if (packet === internalErrorPacket) this.end(failure);
       else this.rejectInternal(error);
       return;
     }
-    if (packet.isDisposed === true || this.id === undefined) this.end(failure);
+    if (packet.isDisposed === true) this.end(failure);
   }
 
   private publish({ response: result, err, isDisposed }: Packet): void {
-    const { id, replyTo } = this;
+    const { id, replyTo, channel, handler } = this;
     const record = result instanceof NatsRecord ? (result as NatsRecord<unknown, unknown>) : undefined;
     const response = record === undefined ? result : record.data;
     const plain = err === undefined ? response : { err };
-    const text = JSON.stringify(id === undefined ? plain : { id, response, err, isDisposed }) as string | undefined;
-    this.channel.driver.core.publish(replyTo, text ?? 'null', toHeaderList(record?.headers, replyTo, 'reply'));
+    const packet = id === undefined ? plain : { id, response, err, isDisposed };
+    const text = channel.encoder.encode(handler.subject, packet, err ?? response);
+    channel.driver.core.publish(replyTo, text, toHeaderList(record?.headers, replyTo, 'reply'));
   }
 
-  private end(failure: unknown): void {
+  private end(failure: RequestFailure | undefined): void {
     this.isEnded = true;
     this.unsubscribe?.next();
     this.settle?.(failure);
-    this.channel.onEnded(this);
+    this.channel.onEnded(this, failure);
   }
 }
 
 /** What the reply streams of a server share. */
 export interface ReplyChannel {
   readonly driver: Pick<Driver, 'core'>;
-  readonly log: SafeLogger;
+  readonly encoder: PacketEncoder;
   /** How often replies in transit may have been lost. */
   readonly connectionLosses: number;
-  onEnded(replies: ReplyStream): void;
+  /** Called exactly once for each request, after its last reply. `failure` is `undefined` if it has succeeded. */
+  onEnded(replies: ReplyStream, failure: RequestFailure | undefined): void;
 }
 
 interface Packet {
@@ -132,19 +161,9 @@ interface Packet {
   readonly isDisposed?: true;
 }
 
-const internalError = 'Internal server error';
+const internalErrorPacket: Packet = { err: toErrorReply(internalErrorMessage), isDisposed: true };
 
-function isInternalError({ err }: Packet): boolean {
-  return (err as { readonly message?: unknown } | undefined)?.message === internalError;
-}
-
-/**
- * Exception filters fail with the plain value or the `RpcException` that the caller should get. Any other `Error` may
- * have secrets in its fields.
- */
+/** Exception filters fail with the plain value or the `RpcException` that the caller should get. */
 function isForCaller(error: unknown): boolean {
-  if (!isError(error)) return Boolean(error);
-  // Not `instanceof`: the app may run on another copy of Nest.
-  const { getError } = error as { readonly getError?: unknown };
-  return typeof getError === 'function' && !isError(getError.call(error));
+  return isError(error) ? isPublicException(error) : Boolean(error);
 }

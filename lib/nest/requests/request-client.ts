@@ -1,16 +1,15 @@
 import { randomUUID } from 'node:crypto';
 import type { Observer } from 'rxjs';
 
-import type { CoreMessage, HeaderList } from '../../core/driver/core-nats.js';
+import type { CoreHeaders, CoreMessage, HeaderList } from '../../core/driver/core-nats.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../../core/errors/connection.js';
-import { errorText } from '../../core/errors/describe.js';
-import { SerializationFailedError } from '../../core/errors/publish.js';
-import { NoReplyError, NoRespondersError } from '../../core/errors/requests.js';
+import { NoReplyError, NoRespondersError, ServiceError } from '../../core/errors/requests.js';
 import { isObject } from '../../core/options/rules.js';
+import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { afterRealTime, systemClock } from '../../core/util/clock.js';
 import { IdleSignal } from '../../core/util/synchronization.js';
-import { noStreamHeader, toMetadata } from './request-headers.js';
+import { noStreamHeader, toHeaderMap, toMetadata } from './request-headers.js';
 
 /** The open requests of one client connection, and the inbox that receives their replies. A request is sent at most once. */
 export class RequestClient {
@@ -22,7 +21,10 @@ export class RequestClient {
   /** Why the driver has given up connecting. */
   private gaveUpWith: unknown;
 
-  constructor(private readonly driver: Driver) {
+  constructor(
+    private readonly driver: Driver,
+    private readonly encoder: PacketEncoder,
+  ) {
     this.inbox = `${driver.core.inboxPrefix}.${randomUUID().replaceAll('-', '')}.`;
     driver.on((event) => this.onDriverEvent(event));
     driver.core
@@ -41,7 +43,7 @@ export class RequestClient {
    * @throws SerializationFailedError, NotConnectedError
    */
   send(outgoing: OutgoingRequest, observer: Observer<unknown>): () => void {
-    const { subject, headers, timeoutMs } = outgoing;
+    const { subject, headers, timeoutMs, isStream } = outgoing;
     if (this.gaveUpWith !== undefined) throw new NotConnectedError(toAction(subject), { cause: this.gaveUpWith });
     // Unguessable, so that a responder cannot reply to the requests for other services.
     const id = randomUUID();
@@ -50,6 +52,7 @@ export class RequestClient {
       id,
       subject,
       timeoutMs,
+      isStream,
       observer,
       unsent,
       stream: undefined,
@@ -78,13 +81,9 @@ export class RequestClient {
     }
   }
 
-  private serialize({ pattern, data, headers }: OutgoingRequest, id: string): string {
+  private serialize({ subject, pattern, data, headers }: OutgoingRequest, id: string): string {
     const metadata = this.driver.core.hasHeaders || headers.length === 0 ? undefined : toMetadata(headers);
-    try {
-      return JSON.stringify({ pattern, data, id, metadata });
-    } catch (cause) {
-      throw new SerializationFailedError(errorText(cause), { kind: 'request', cause });
-    }
+    return this.encoder.encode(subject, { pattern, data, id, metadata }, data);
   }
 
   private sendIfReady(request: OpenRequest): void {
@@ -124,7 +123,8 @@ export class RequestClient {
   private receive(message: CoreMessage): void {
     const request = this.open.get(message.subject.slice(this.inbox.length));
     if (request === undefined) return;
-    if (isNoResponders(message)) {
+    const headers = readHeaders(message);
+    if (message.text === '' && headers?.code === 503) {
       this.fail(request, new NoRespondersError(request.subject));
       return;
     }
@@ -134,7 +134,9 @@ export class RequestClient {
       return;
     }
     const { observer } = request;
-    const { err, response, isDisposed } = isNestReply(body, request.id) ? body : { response: body, isDisposed: true };
+    const reply: NestReply = isNestReply(body, request.id) ? body : { response: body, isDisposed: true };
+    const { response, isDisposed } = reply;
+    const err = toServiceError(request.subject, headers, message.text === '' ? undefined : response) ?? reply.err;
     // As in Nest, a falsy `err` is no error.
     const hasFailed = Boolean(err);
     if (hasFailed) this.fail(request, err);
@@ -143,7 +145,7 @@ export class RequestClient {
       if (response !== undefined) observer.next(response);
       observer.complete();
     } else {
-      this.restartTimer(request);
+      if (request.isStream) this.restartTimer(request);
       observer.next(response);
     }
   }
@@ -174,15 +176,17 @@ export class RequestClient {
   }
 }
 
-interface OutgoingRequest {
+export interface OutgoingRequest {
   readonly subject: string;
   readonly pattern: unknown;
   readonly data: unknown;
   readonly headers: HeaderList;
   readonly timeoutMs: number;
+  /** Whether the caller takes each reply as it arrives, so that each restarts the timeout. */
+  readonly isStream: boolean;
 }
 
-interface OpenRequest extends Pick<OutgoingRequest, 'subject' | 'timeoutMs'> {
+interface OpenRequest extends Pick<OutgoingRequest, 'subject' | 'timeoutMs' | 'isStream'> {
   readonly id: string;
   readonly observer: Observer<unknown>;
   /** Set while it waits for the connection. */
@@ -204,13 +208,22 @@ function toAction(subject: string): string {
   return `send the request to "${subject}"`;
 }
 
-function isNoResponders(message: CoreMessage): boolean {
+/** Malformed headers count as none, since the reply may be usable without them. */
+function readHeaders(message: CoreMessage): CoreHeaders | undefined {
   try {
-    return message.text === '' && message.headers?.code === 503;
+    return message.headers;
   } catch {
-    // Malformed headers do not come from the server.
-    return false;
+    return undefined;
   }
+}
+
+/** Source: nats-io/nats-architecture-and-design, ADR-32. */
+function toServiceError(subject: string, headers: CoreHeaders | undefined, body: unknown): ServiceError | undefined {
+  if (headers === undefined) return undefined;
+  const byName = toHeaderMap(headers);
+  const [description, serviceCode] = [byName.get('nats-service-error'), byName.get('nats-service-error-code')];
+  if ((description ?? serviceCode) === undefined) return undefined;
+  return new ServiceError(subject, { serviceCode: serviceCode ?? '', description: description ?? '', body });
 }
 
 /** A plain responder may reply with text. */

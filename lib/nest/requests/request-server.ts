@@ -1,5 +1,3 @@
-import { NatsContext } from '@nestjs/microservices';
-
 import type { CoreHeaders, CoreMessage } from '../../core/driver/core-nats.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
@@ -7,6 +5,7 @@ import { ignoreRejection } from '../../core/errors/describe.js';
 import { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { isObject } from '../../core/options/rules.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import { formatCount } from '../../core/util/format.js';
 import { IdleSignal } from '../../core/util/synchronization.js';
@@ -15,11 +14,15 @@ import type { ProcessingHooks } from '../handlers/processing-hooks.js';
 import type { SafeLogger } from '../log/log.js';
 import { ReplyStream } from './reply-stream.js';
 import type { ReplyChannel } from './reply-stream.js';
+import { StanRequestContext } from './request-context.js';
+import { logRequestFailure } from './request-failure.js';
+import type { RequestFailure } from './request-failure.js';
 import type { RequestHandler } from './request-handlers.js';
 import { eventIdHeader, MetadataHeaders, noStreamHeader, toHeaderMap } from './request-headers.js';
 
 /** Runs the `@MessagePattern` handlers of a server on its driver's connection, from `listen()` to `close()`. */
 export class RequestServer implements ReplyChannel {
+  readonly encoder = new PacketEncoder('reply', (text) => this.log.warn(text));
   connectionLosses = 0;
   /** How long the drain has taken; `undefined` until it has ended. */
   drainedInMs: number | undefined;
@@ -43,7 +46,7 @@ export class RequestServer implements ReplyChannel {
     });
   }
 
-  get log(): SafeLogger {
+  private get log(): SafeLogger {
     return this.setup.log();
   }
 
@@ -63,8 +66,9 @@ export class RequestServer implements ReplyChannel {
     return this.draining;
   }
 
-  onEnded(replies: ReplyStream): void {
+  onEnded(replies: ReplyStream, failure: RequestFailure | undefined): void {
     this.running.delete(replies);
+    if (failure !== undefined) logRequestFailure(this.log, replies.handler.name, replies.context.getSubject(), failure);
     this.idle.check();
   }
 
@@ -82,42 +86,40 @@ export class RequestServer implements ReplyChannel {
     );
     this.drainedInMs = systemClock.nowMs() - startedAtMs;
     if (this.running.size > 0) this.log.warn(new DrainTimeoutError(drainTimeoutMs, this.running.size, 0).message);
-    for (const replies of this.running) replies.reject(stoppedMessage);
+    for (const replies of this.running) replies.reject('interrupted', stoppedMessage);
   }
 
   private receive(handler: RequestHandler, message: CoreMessage): void {
+    const { subject, replyTo } = message;
     let request: Request | undefined;
     try {
       request = parseRequest(message);
     } catch {
-      new ReplyStream(this, handler.name, message.replyTo, undefined).reject('The request is not valid JSON');
+      const replies = new ReplyStream(this, handler, new StanRequestContext([subject, undefined]), replyTo, undefined);
+      replies.reject('rejected', 'The request is not valid JSON');
       return;
     }
     if (request === undefined) {
       this.warnOfEvent(handler);
       return;
     }
-    const replies = new ReplyStream(this, handler.name, message.replyTo, request.id);
+    const context = new StanRequestContext([subject, request.headers]);
+    const replies = new ReplyStream(this, handler, context, replyTo, request.id);
     this.running.add(replies);
-    if (this.drainedInMs !== undefined) replies.reject(stoppedMessage);
-    else void this.handle(handler, message.subject, request, replies);
+    if (this.drainedInMs !== undefined) replies.reject('interrupted', stoppedMessage);
+    else void this.handle(request, replies);
   }
 
   /** Never rejects. */
-  private async handle(
-    { callback, subject: pattern }: RequestHandler,
-    subject: string,
-    { data, headers }: Request,
-    replies: ReplyStream,
-  ): Promise<void> {
+  private async handle({ data, headers }: Request, replies: ReplyStream): Promise<void> {
     // Leaves the async context of the socket, which all requests would share.
     await Promise.resolve();
-    const context = new NatsContext([subject, headers]);
-    const run = (): Promise<void> => replies.send(() => callback(data, context));
+    const { handler, context } = replies;
+    const run = (): Promise<void> => replies.send(() => handler.callback(data, context));
     const hooks = this.setup.hooks();
     const runWithHooks = hooks === undefined ? run : (): Promise<void> => runBetweenHooks(hooks, context, run);
-    const info = { role: 'server', subject, pattern } as const;
-    // A failure has been sent to the caller. Only telemetry needs the rejection.
+    const info = { role: 'server', subject: context.getSubject(), pattern: handler.subject } as const;
+    // `onEnded()` reports a failure. Only telemetry needs the rejection.
     ignoreRejection(this.telemetry?.request(info, toHeaderMap(headers), runWithHooks) ?? runWithHooks());
   }
 

@@ -6,41 +6,44 @@ import type { Observer } from 'rxjs';
 import type { HeaderList } from '../../core/driver/core-nats.js';
 import type { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
-import { ExpectDurationMs } from '../../core/options/rules.js';
-import type { RequestClient } from './request-client.js';
+import { ExpectDurationMs, ExpectObject } from '../../core/options/rules.js';
+import type { StanHeaders } from '../../core/payload/headers.js';
+import type { OutgoingRequest, RequestClient } from './request-client.js';
 import { toHeaderList, toHeaderMap } from './request-headers.js';
 import { toRequestSubject } from './request-subject.js';
 
-/** `ClientStan.send()`: each subscription validates and sends the request, and gets the replies in its own async context. */
-export function sendRequest(sender: RequestSender, pattern: unknown, input: unknown, options?: StanSendOptions) {
-  return new Observable<unknown>((subscriber) => {
-    const subject = toRequestSubject(pattern);
-    const timeoutMs = readTimeoutMs(options) ?? sender.timeoutMs;
-    const record = input instanceof NatsRecord ? (input as NatsRecord<unknown, unknown>) : undefined;
-    const data = record === undefined ? input : record.data;
-    const given = toHeaderList(record?.headers, subject, 'request');
-    const headers = addMissing(given, toHeaderList(sender.getMetadata(pattern, input), subject, 'request'));
+/** Each subscription validates and sends the request, and gets the replies in its own async context. */
+export function sendRequest(sender: RequestSender, call: RequestCall): Observable<unknown> {
+  return new Observable((subscriber) => {
+    const request = toOutgoingRequest(sender, call);
+    const { subject, headers } = request;
     const scope = new AsyncResource('StanRequest');
-    const observer: Observer<unknown> = {
-      next: (value) => scope.runInAsyncScope(() => subscriber.next(value)),
-      error: (error) => scope.runInAsyncScope(() => subscriber.error(error)),
-      complete: () => scope.runInAsyncScope(() => subscriber.complete()),
-    };
-    const request = { subject, pattern, data, headers, timeoutMs };
-    const { telemetry } = sender;
-    if (telemetry === undefined) return sender.openClient().send(request, observer);
-
-    const carrier = toHeaderMap(headers);
-    const run = (): Promise<void> =>
+    const run = (sent: OutgoingRequest): Promise<void> =>
       new Promise((resolve, reject) => {
-        const traced = { ...request, headers: addMissing(headers, toHeaderList(carrier, subject, 'request')) };
-        subscriber.add(sender.openClient().send(traced, { ...observer, error: reject }));
-        // Also ends the span if the caller unsubscribes, as `firstValueFrom()` does.
+        const observer: Observer<unknown> = {
+          next: (value) => scope.runInAsyncScope(() => subscriber.next(value)),
+          error: reject,
+          complete: () => scope.runInAsyncScope(() => subscriber.complete()),
+        };
+        subscriber.add(sender.openClient().send(sent, observer));
+        // Runs after the last reply, or when the caller unsubscribes, as `firstValueFrom()` does.
         subscriber.add(() => resolve());
       });
-    telemetry.request({ role: 'client', subject }, carrier, run).catch(observer.error);
-    return undefined;
+    const runTraced = (telemetry: GuardedTelemetry): Promise<void> => {
+      const carrier = toHeaderMap(headers);
+      return telemetry.request({ role: 'client', subject }, carrier, async () =>
+        run({ ...request, headers: addMissing(headers, toHeaderList(carrier, subject, 'request')) }),
+      );
+    };
+    // Every request with legal arguments ends here, once: this promise rejects with the error that the caller gets.
+    const outcome = sender.telemetry === undefined ? run(request) : runTraced(sender.telemetry);
+    outcome.catch((error: unknown) => scope.runInAsyncScope(() => subscriber.error(error)));
   });
+}
+
+/** The arguments of `send()` or `sendAsync()`. */
+interface RequestCall extends Pick<OutgoingRequest, 'pattern' | 'data' | 'isStream'> {
+  readonly options: StanSendOptions | undefined;
 }
 
 /**
@@ -55,6 +58,13 @@ export class StanSendOptions {
    */
   @ExpectDurationMs({ min: 1 })
   readonly timeoutMs?: number;
+  /**
+   * Headers for the handler's `getHeader()`. Limits: names of printable ASCII without spaces and colons, and values of
+   * one line.
+   * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
+   */
+  @ExpectObject()
+  readonly headers?: StanHeaders | undefined;
 }
 
 /** What a request needs of its `ClientStan`. */
@@ -67,11 +77,21 @@ export interface RequestSender {
   openClient(): RequestClient;
 }
 
-function readTimeoutMs(options: StanSendOptions | undefined): number | undefined {
-  if (options === undefined) return undefined;
-  const location = { owner: 'send()' };
-  assertKnownOptions([StanSendOptions], options, location);
-  return readKnownOptions(StanSendOptions, options, location).timeoutMs;
+/** @throws InvalidSubjectError, InvalidOptionError, InvalidHeadersError */
+function toOutgoingRequest(sender: RequestSender, { pattern, data, options, isStream }: RequestCall): OutgoingRequest {
+  const subject = toRequestSubject(pattern);
+  const { timeoutMs = sender.timeoutMs, headers: given } = readOptions(options, isStream ? 'send()' : 'sendAsync()');
+  const record = data instanceof NatsRecord ? (data as NatsRecord<unknown, unknown>) : undefined;
+  const headers = [given, record?.headers, sender.getMetadata(pattern, data)]
+    .map((source) => toHeaderList(source, subject, 'request'))
+    .reduce(addMissing);
+  return { subject, pattern, data: record === undefined ? data : record.data, headers, timeoutMs, isStream };
+}
+
+function readOptions(options: StanSendOptions | undefined, owner: string): StanSendOptions {
+  if (options === undefined) return {};
+  assertKnownOptions([StanSendOptions], options, { owner });
+  return readKnownOptions(StanSendOptions, options, { owner });
 }
 
 function addMissing(headers: HeaderList, others: HeaderList): HeaderList {

@@ -1,10 +1,10 @@
 // Requests between this transport, Nest's NATS transport and a plain NATS client.
-import { connect } from '@nats-io/transport-node';
+import { connect, headers } from '@nats-io/transport-node';
 import type { Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientProxyFactory, NatsRecordBuilder, RpcException, Transport } from '@nestjs/microservices';
 import type { NatsContext } from '@nestjs/microservices';
-import { ServerStan, STAN_TRANSPORT } from 'nestjs-stan';
+import { ServerStan, ServiceError, STAN_TRANSPORT } from 'nestjs-stan';
 import { firstValueFrom, of } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -102,6 +102,35 @@ contract(
         collectReplies(client.send(subject, body)),
       );
       expect(await Promise.all(replies)).toEqual([[{ id: 7, status: 'ok' }], [[1]], ['text']]);
+    });
+
+    t.only('nack', 'fails with the code, description and body of a reply with Nats-Service-Error', async () => {
+      const subject = fresh('charge');
+      const plain = await connectPlainClient();
+      plain.subscribe(subject, {
+        callback: (_, message) => {
+          const { body, fields } = message.json<{ data: { body: string; fields: object } }>().data;
+          const sent = headers();
+          for (const [name, value] of Object.entries(fields)) sent.set(name, String(value));
+          message.respond(body, { headers: sent });
+        },
+      });
+      await plain.flush();
+      const client = await t.client();
+      const ask = (body: string, fields: object) =>
+        client.sendAsync<unknown>(subject, { body, fields }).catch((error: unknown) => error);
+      const declined = { 'Nats-Service-Error': 'declined', 'Nats-Service-Error-Code': '402' };
+      expect(await ask('', declined)).toBeInstanceOf(ServiceError);
+      expect(await Promise.all(['', 'text', '{"left":3}'].map((body) => ask(body, declined)))).toMatchObject(
+        [undefined, 'text', { left: 3 }].map((body) => ({
+          subject,
+          serviceCode: '402',
+          description: 'declined',
+          body,
+        })),
+      );
+      expect(await ask('1', { 'nats-service-error': 'busy' })).toMatchObject({ serviceCode: '', description: 'busy' });
+      expect(await ask('1', { 'X-Other': 'header' })).toBe(1);
     });
 
     it('runs no request handler for a message without a reply subject, and warns once', async () => {

@@ -19,5 +19,5 @@ it.each(['stan', 'jetstream'] as const)('on %s, an app in the harness calls anot
   await harness.addApp({ module: Prices });
   expect(await firstValueFrom(harness.get(ClientStan).send('price.get', 7))).toBe(700);
   await harness.advance('1h');
-  expect(await firstValueFrom(harness.get(ClientStan).send('price.get', 8))).toBe(800);
+  expect(await harness.get(ClientStan).sendAsync('price.get', 8)).toBe(800);
 });

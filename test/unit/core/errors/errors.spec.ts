@@ -153,6 +153,11 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: true,
     says: ['"price.get"', 'the connection was lost', 'may have run'],
   },
+  STAN_SERVICE_ERROR: {
+    error: new errors.ServiceError('payment.charge', { serviceCode: '402', description: 'declined\u001b', cause }),
+    retryable: false,
+    says: ['"payment.charge"', '402 declined\\u001b'],
+  },
   STAN_MESSAGE_PATTERN_UNSUPPORTED: {
     error: new errors.MessagePatternUnsupportedError('send()', 'ticket:get', { cause }),
     retryable: false,

@@ -1,0 +1,63 @@
+import { describeCauses } from '../../core/errors/cause-chain.js';
+import { describeError, isError } from '../../core/errors/describe.js';
+import { printableStack } from '../../core/errors/printable.js';
+import { logLine } from '../log/log.js';
+import type { SafeLogger } from '../log/log.js';
+
+/**
+ * Why a request has failed in the service.
+ * - `rejected`: the caller got the reason, such as an `RpcException`.
+ * - `interrupted`: the caller was told that the service had stopped or lost its connection.
+ * - `internal`: the caller got "Internal server error".
+ * - `swallowed`: an exception filter ended the request with neither a value nor an error.
+ */
+export interface RequestFailure {
+  readonly kind: 'rejected' | 'interrupted' | 'internal' | 'swallowed';
+  readonly error: unknown;
+  /** The errors that exception filters made of `error`, oldest first. */
+  readonly replacements?: readonly unknown[];
+}
+
+/** Logs a failure, unless the caller's error explains it. */
+export function logRequestFailure(log: SafeLogger, handler: string, subject: string, failure: RequestFailure): void {
+  const { kind, replacements = [] } = failure;
+  if (kind === 'rejected' || kind === 'interrupted') return;
+  const error = unwrap(failure.error);
+  const reason = [error, ...replacements].map(explain).join('; then an exception filter failed with ');
+  const advice = kind === 'swallowed' ? '; an exception filter swallowed the error, so the caller sees a success' : '';
+  const { message, stack } = describeError(error);
+  logLine(log, {
+    level: 'error',
+    text: `${handler} failed: ${reason} (request to "${subject}")${advice}`,
+    fields: { subject, handler },
+    stack: stack === undefined ? undefined : printableStack(stack),
+    errorMessage: message,
+  });
+}
+
+function explain(error: unknown): string {
+  return [describeError(error).message, ...describeCauses(error)].join('; caused by ');
+}
+
+/** The error that an `RpcException` wraps, which has the details; otherwise the exception itself. */
+function unwrap(exception: unknown): unknown {
+  const wrapped = isRpcException(exception) ? exception.getError() : undefined;
+  return isError(wrapped) ? wrapped : exception;
+}
+
+/** Whether the caller may read an exception. An `Error` that it wraps may have secrets in its fields. */
+export function isPublicException(exception: unknown): boolean {
+  return isRpcException(exception) && !isError(exception.getError());
+}
+
+/** Not `instanceof`: the app may run on another copy of Nest. */
+function isRpcException(exception: unknown): exception is { getError(): unknown } {
+  return isError(exception) && 'getError' in exception && typeof exception.getError === 'function';
+}
+
+/** The error of a reply, in the form of Nest's default filter. */
+export function toErrorReply(message: string): object {
+  return { status: 'error', message };
+}
+
+export const internalErrorMessage = 'Internal server error';
