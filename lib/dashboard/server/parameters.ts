@@ -1,19 +1,17 @@
+import * as is from '../../admin/shared/arguments.js';
 import { describeValue } from '../../core/errors/describe.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
-import { maxDurationMs, maxSubjectBytes } from '../../core/options/bounds.js';
+import { maxSubjectBytes } from '../../core/options/bounds.js';
 import { parseDuration } from '../../core/options/durations.js';
-import { handledSubjectProblem } from '../../core/options/subscription.js';
 import { HttpError } from './http-error.js';
 
 /** The parameters of a request: its JSON body, or its query, in which a repeated name has an array. */
 export type Input = Readonly<Record<string, unknown>>;
 
-/** The rule for one parameter. */
-export interface Rule<Value> {
-  /** Completes "expected …". */
-  readonly expected: string;
-  /** Returns `undefined` for an invalid value. */
-  readonly parse: (value: unknown) => Value | undefined;
+/** A rule of `StanAdmin`, for a parameter that may arrive as text. */
+export interface Rule<Value> extends is.Rule {
+  /** Converts the parameter before `accepts` checks it. */
+  readonly convert?: (given: unknown) => Value | undefined;
 }
 
 export type Rules = Readonly<Record<string, Rule<unknown>>>;
@@ -38,11 +36,11 @@ export function readParameters<Required extends Rules, Optional extends Rules>(
     throw invalidParameter(`unknown parameter ${describeValue(unknown)}${hint}`);
   }
   const values: Record<string, unknown> = {};
-  for (const [name, { expected, parse }] of Object.entries(rules)) {
+  for (const [name, { expected, accepts, convert }] of Object.entries(rules)) {
     const given = input[name];
     if (given === undefined && !Object.hasOwn(required, name)) continue;
-    values[name] = parse(given);
-    if (values[name] === undefined)
+    values[name] = convert?.(given) ?? given;
+    if (!accepts(values[name]))
       throw invalidParameter(`parameter "${name}": expected ${expected}, got ${describeValue(given)}`);
   }
   return values as Values<Required> & Partial<Values<Optional>>;
@@ -65,51 +63,34 @@ export function readQuery(url: string): Input {
 
 export const text: Rule<string> = {
   expected: `a text of 1 to ${maxSubjectBytes} characters`,
-  parse: (value) =>
-    typeof value === 'string' && value !== '' && value.length <= maxSubjectBytes && !value.includes('\0')
-      ? value
-      : undefined,
+  accepts: (value) => is.text.accepts(value) && value !== '' && (value as string).length <= maxSubjectBytes,
 };
 
 /** A subject or, as JetStream handlers may have, a pattern with wildcards. */
-export const subject: Rule<string> = {
-  expected: 'a subject such as "order.created"',
-  parse: (value) => (typeof value === 'string' && handledSubjectProblem(value, true) === undefined ? value : undefined),
-};
+export const subject: Rule<string> = { ...is.pattern, expected: 'a subject such as "order.created"' };
 
-export function wholeNumber(min: number, max: number = Number.MAX_SAFE_INTEGER): Rule<number> {
-  return {
-    expected: `a whole number from ${min}${max === Number.MAX_SAFE_INTEGER ? '' : ` to ${max}`}`,
-    parse(value) {
-      const number = typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value;
-      return typeof number === 'number' && Number.isInteger(number) && number >= min && number <= max
-        ? number
-        : undefined;
-    },
-  };
+export const oneOf: <const Value extends string>(...values: Value[]) => Rule<Value> = is.oneOf;
+
+export function wholeNumber(min: number, max?: number): Rule<number> {
+  return { ...is.wholeNumber(min, max), convert: fromDigits };
 }
 
-/** Parses into milliseconds. A bare number means seconds, as in the commands. */
+/** In milliseconds. A bare number means seconds, as in the commands. */
 export const duration: Rule<number> = {
   expected: 'a duration such as 30s, 5m, 1h30m or 2d',
-  parse: (value) =>
-    wholeNumber(1, maxDurationMs).parse(typeof value === 'string' && Math.round(parseDuration(value, 1_000) ?? 0)),
+  accepts: is.durationMs.accepts,
+  convert: (given) => (typeof given === 'string' ? Math.round(parseDuration(given, 1_000) ?? 0) : undefined),
 };
 
-export function oneOf<const Value extends string>(...values: Value[]): Rule<Value> {
-  return {
-    expected: `one of ${values.map((value) => `"${value}"`).join(', ')}`,
-    parse: (given) => values.find((value) => value === given),
-  };
-}
+const maxSequences = 1_000;
 
-export function listOf<Value>(item: Rule<Value>, maxLength: number): Rule<Value[]> {
-  return {
-    expected: `a list of 1 to ${maxLength} items, each ${item.expected}`,
-    parse(value) {
-      if (!Array.isArray(value) || value.length === 0 || value.length > maxLength) return undefined;
-      const items = value.map(item.parse);
-      return items.every((parsed) => parsed !== undefined) ? items : undefined;
-    },
-  };
+export const sequences: Rule<number[]> = {
+  expected: `a list of 1 to ${maxSequences} items, each ${is.sequence.expected}`,
+  accepts: (value) =>
+    Array.isArray(value) && value.length > 0 && value.length <= maxSequences && value.every(is.sequence.accepts),
+  convert: (given) => (Array.isArray(given) ? given.map((item) => fromDigits(item) ?? (item as number)) : undefined),
+};
+
+function fromDigits(given: unknown): number | undefined {
+  return typeof given === 'string' && /^\d+$/.test(given) ? Number(given) : undefined;
 }

@@ -1,9 +1,18 @@
 import type { ActionResult, StanAdmin } from '../../admin/index.js';
-import { duration, invalidParameter, listOf, oneOf, readParameters, subject, text, wholeNumber } from './parameters.js';
+import { maxDurationMs } from '../../core/options/bounds.js';
+import {
+  duration,
+  invalidParameter,
+  oneOf,
+  readParameters,
+  sequences,
+  subject,
+  text,
+  wholeNumber,
+} from './parameters.js';
 import type { Input, Rules, Values } from './parameters.js';
 
 const sequence = wholeNumber(1);
-const sequences = listOf(sequence, 1_000);
 const paging = { limit: wholeNumber(1, 200), cursor: text };
 const waiting = { service: text, subject, ...paging };
 const entity = { service: text, stream: text, key: text };
@@ -51,7 +60,7 @@ export const actions = {
   'dead-letters/add': (admin, input, by) =>
     admin.deadLetters.add({ ...readParameters(input, { service: text, subject, sequences }, {}), by }),
   pause: (admin, input, by) =>
-    admin.pause({ ...readParameters(input, { service: text, subject }, { forMs: wholeNumber(1, 1e13) }), by }),
+    admin.pause({ ...readParameters(input, { service: text, subject }, { forMs: wholeNumber(1, maxDurationMs) }), by }),
   resume: (admin, input) => admin.resume(readParameters(input, { service: text, subject }, {})),
   'schedules/run': (admin, input) => admin.schedules.run(readParameters(input, { service: text, subject }, {})),
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
