@@ -23,6 +23,8 @@ import { PacketEncoder } from '../core/payload/packet-encoder.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { Publisher } from '../core/publishing/publisher.js';
+import { describeProblem } from '../core/reports/problems.js';
+import type { Problem } from '../core/reports/problems.js';
 import { backoffDelayMs } from '../core/util/backoff.js';
 import { isDoneWithin, systemClock } from '../core/util/clock.js';
 import type { ClockTimer } from '../core/util/clock.js';
@@ -216,6 +218,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
    * `StanHealthIndicator.check()` lists them.
    */
   problems(): readonly string[] {
+    return this.listProblems().map(describeProblem);
+  }
+
+  /** The records behind `problems()`. @internal */
+  listProblems(): readonly Problem[] {
     if (this.connection !== undefined) return this.connection.driver.problems?.() ?? [];
     return this.missed?.problems ?? [];
   }
@@ -418,7 +425,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
 interface MissedConnection {
   /** When the first attempt began. */
   readonly sinceMs: number;
-  readonly problems: readonly string[];
+  readonly problems: readonly Problem[];
   /** `undefined` after `reconnect.giveUpAfterMs`, or a duplicate client id. */
   readonly retry: ClockTimer | undefined;
 }

@@ -6,12 +6,14 @@ import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { getQueriedCluster, serveFailingEvents } from '../core/instances/instance-query.js';
-import type { ReportedProblem, RunningInstance } from '../core/instances/instance-query.js';
+import type { RunningInstance } from '../core/instances/instance-query.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { ResolvedServerOptions, StanLagSource, StanServerOptions } from '../core/options/server-and-client.js';
 import type { ChannelSource, SubscriptionLag } from '../core/reports/channel-info.js';
+import { describeProblem, withoutDuplicates } from '../core/reports/problems.js';
+import type { Problem } from '../core/reports/problems.js';
 import type { ParkedStream } from '../core/store/event-store.js';
 import { waitForPrepare } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
@@ -57,7 +59,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** A subclass may replace it. */
   protected override readonly logger: Logger = new SafeLogger(ServerStan.name);
   /** The other parts of its service, whose problems it reports to `doctor`. @internal */
-  healthSources: Partial<Record<'client' | 'outbox', { problems(): readonly string[] }>> = {};
+  healthSources: Partial<Record<'client' | 'outbox', { listProblems(): readonly Problem[] }>> = {};
   /** The steps of this server in the shutdown of its app. @internal */
   readonly appShutdown: AppShutdown = new AppShutdown({
     drain: () => (this.opened === undefined ? this.closeOnce() : this.drain()),
@@ -165,7 +167,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const describe = (): RunningInstance | undefined => {
       // The client may have connected before Nest registered the handlers.
       if (this.isUsed()) return undefined;
-      const { clientId, problems = [] } = describeInstance(this.options, [], this.listReportedProblems());
+      const { clientId, problems = [] } = describeInstance(this.options, [], this.listServiceProblems());
       if (problems.length === 0) return undefined;
       return { clientId, services: [], problems: problems.map((problem) => ({ ...problem, service: this.service })) };
     };
@@ -173,15 +175,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   /** Everything that makes the health of this service `degraded`, except its lag. */
-  private listReportedProblems(): ReportedProblem[] {
+  private listServiceProblems(): Problem[] {
     const { client, outbox } = this.healthSources;
-    const gaps = this.openGapCount();
-    const gap = `${formatCount(gaps, 'entity misses', 'entities miss')} a version, so later events are parked`;
-    return [
-      ...[...new Set([...this.problems(), ...(client?.problems() ?? [])])].map((text) => ({ text })),
-      ...(outbox?.problems() ?? []).map((text) => ({ text, kind: 'outbox' as const })),
-      ...(gaps === 0 ? [] : [{ text: gap, kind: 'gap' as const }]),
-    ];
+    return withoutDuplicates([this, client, outbox].flatMap((source) => source?.listProblems() ?? []));
   }
 
   private async start(): Promise<void> {
@@ -219,7 +215,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     await requests?.start();
     const resolved = await resolvePodDurables(checked, eventHandlers, options, driver, (text) => events.log.warn(text));
     await this.serverEvents.findLostEvents(resolved.handlers);
-    subscriptions.serveReports(resolved, () => this.listReportedProblems());
+    subscriptions.serveReports(resolved, () => this.listServiceProblems());
     await subscriptions.start(resolved);
     this.serverEvents.log.log(`listening as "${clientId}" with ${handlers}`);
     this.diagnostics.afterSubscribe(resolved, driver);
@@ -319,10 +315,15 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    * `StanHealthIndicator.check()` is `degraded`.
    */
   problems(): readonly string[] {
+    return this.listProblems().map(describeProblem);
+  }
+
+  /** The records behind `problems()`. @internal */
+  listProblems(): readonly Problem[] {
     if (this.publishOnly) return [];
     return [
       ...this.diagnostics.findProblems(this.transportId, this.registry.handlers.length > 0),
-      ...(this.opened?.problems.list() ?? []),
+      ...(this.opened?.listProblems() ?? []),
     ];
   }
 
@@ -377,7 +378,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   }
 
   /** Sets a problem that lasts until Nest registers the handlers. @internal */
-  setNotStarted(problem: string): void {
+  setNotStarted(problem: Problem): void {
     this.diagnostics.notStarted = problem;
   }
 

@@ -14,6 +14,8 @@ import type { StanEmitOptions } from '../core/payload/headers.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import type { EncodedEvent } from '../core/publishing/publisher.js';
+import { describeProblem } from '../core/reports/problems.js';
+import type { Problem } from '../core/reports/problems.js';
 import type { StanEventStore } from '../core/store/event-store.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
@@ -126,6 +128,11 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 
   /** Why events are held up, as of at most five seconds ago. While there are any, `StanHealthIndicator.check()` is `degraded`. */
   problems(): readonly string[] {
+    return this.listProblems().map(describeProblem);
+  }
+
+  /** The records behind `problems()`. @internal */
+  listProblems(): readonly Problem[] {
     return this.opened?.monitor.problems ?? [];
   }
 

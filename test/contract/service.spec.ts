@@ -77,7 +77,7 @@ contract('a forRoot() service', (t) => {
       controllers,
       start: (app) => app.listen(0, '127.0.0.1'),
     });
-    await eventually(() => log.some(({ text }) => text.includes('Listener.handle get no events: start the app with')));
+    await eventually(() => log.some(({ text }) => text.includes('Listener.handle get no events; start the app with')));
     expect(await health.check()).toMatchObject({
       stan: { status: 'down', problems: [expect.stringContaining('startService(app, port)')] },
     });

@@ -7,7 +7,7 @@ import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { formatCount } from '../../core/util/format.js';
 import { findControl } from '../pauses/control-channel.js';
 import { formatAge } from '../shared/format.js';
-import { findProblems, splitProblem } from './reported-problems.js';
+import { findProblems, isHandlerStall, toFinding } from './reported-problems.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** Events that are past `maxDeliveries` and still unacked. */
@@ -72,15 +72,16 @@ export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): 
     return { finding, weight: total, ...adviseOnFailure(snapshot, failing), ...toEvent(failing) };
   }
   // Nor do deferred events while no other event waits. Another instance may have acked the event since.
-  const stall = findProblems(snapshot, subscription).find(
-    ({ kind, sequence = 0 }) =>
-      kind === 'stall' &&
-      !isAcked(subscription, sequence) &&
-      (subscription.behind > 0 || !reported.some((event) => event.sequence === sequence)),
-  );
+  const stall = findProblems(snapshot, subscription)
+    .filter(isHandlerStall)
+    .find(
+      ({ sequence = 0 }) =>
+        !isAcked(subscription, sequence) &&
+        (subscription.behind > 0 || !reported.some((event) => event.sequence === sequence)),
+    );
   const named = reported.find(({ sequence }) => sequence === stall?.sequence);
   if (stall !== undefined)
-    return { ...splitProblem(stall.text, 'read its log'), weight: total, ...(named !== undefined && toEvent(named)) };
+    return { ...toFinding(stall, 'read its log'), weight: total, ...(named !== undefined && toEvent(named)) };
   if (snapshot.stuck?.has(subscription) !== true) return undefined;
   return {
     finding: `it gets nothing new: ${formatCount(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,

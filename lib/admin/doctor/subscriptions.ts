@@ -15,7 +15,7 @@ import { toPauseEnd } from '../pauses/list-pauses.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import type { ReadEventTime } from './event-times.js';
 import { countFailing, findReported, findStall, isInLongBackoff } from './failing-events.js';
-import { findProblems } from './reported-problems.js';
+import { findProblems, isHandlerStall } from './reported-problems.js';
 import { filterByOwner, findHandler, findPause, hasUnackedBacklog, isPaused, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
 
@@ -136,6 +136,6 @@ function getState(snapshot: Snapshot, subscription: SubscriptionFacts, failing: 
   if (isPaused(snapshot, subscription)) return 'paused';
   if (findStall(snapshot, subscription) !== undefined) return 'stalled';
   if (isOffline) return 'offline';
-  if (failing > 0 || findProblems(snapshot, subscription).some(({ kind }) => kind !== 'stall')) return 'failing';
+  if (failing > 0 || !findProblems(snapshot, subscription).every(isHandlerStall)) return 'failing';
   return behind > 0 || hasUnackedBacklog(subscription, snapshot.instances) ? 'behind' : 'ok';
 }

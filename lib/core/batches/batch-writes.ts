@@ -1,4 +1,4 @@
-import { describeStall, stalledForMs, stallLimitMs } from '../reports/problems.js';
+import { stalledForMs, stallLimitMs, toStallProblem } from '../reports/problems.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import { realTimeOf } from '../util/clock.js';
 import type { ClockTimer } from '../util/clock.js';
@@ -70,13 +70,13 @@ export class BatchWrites {
     const forMs = stalledForMs({ sinceMs, ackWaitMs }, nowMs);
     if (forMs === undefined) return;
     const { subject, sequence } = delivery.message;
-    const text = describeStall({
+    const stall = {
       work: `the StanBatch of "${subject}" in ${scope.name}`,
       forMs,
       cause: `no write has finished, and event ${sequence} is in one of size ${itemCount}`,
-      advice: 'give the calls in the write a timeout',
-    });
-    scope.problems.report(this, text, stallLimitMs(ackWaitMs));
+      remedy: 'give the calls in the write a timeout',
+    };
+    scope.problems.report(this, toStallProblem({ handler: scope.name }, stall), stallLimitMs(ackWaitMs));
     this.reportedTo.add(scope.problems);
   }
 }

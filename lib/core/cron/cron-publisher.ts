@@ -153,9 +153,9 @@ export class CronPublisher {
 
   private report(error: unknown): void {
     const { subject, problems, warn } = this.setup;
-    const text = `the schedule of "${subject}" is not published, and is retried every second: ${errorText(error, 500)}`;
-    if (problems.get(this) === undefined) warn(text);
-    problems.report(this, text);
+    const cause = `the schedule of "${subject}" is not published, and is retried every second: ${errorText(error, 500)}`;
+    if (problems.get(this) === undefined) warn(cause);
+    problems.report(this, { kind: 'schedule', subject, cause });
   }
 }
 

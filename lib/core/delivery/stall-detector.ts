@@ -110,11 +110,12 @@ export class StallDetector {
     const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
     const fix =
       waitsFor === undefined ? 'give its calls a timeout, or raise ackWaitMs if it needs that long' : undefined;
-    const skip = longest.run?.canBeAbandoned() === true ? this.describeSkip(pending?.message ?? message) : undefined;
+    const skip = longest.run?.canBeAbandoned() === true ? this.getSkipCommand(pending?.message ?? message) : undefined;
     return this.toStall('hanging', message, longest.forMs, {
       cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,
       lastError: failure?.lastError,
-      advice: joinAdvice(fix, skip),
+      remedy: skip === undefined ? fix : joinRemedies(fix, skipRemedy),
+      command: skip,
     });
   }
 
@@ -133,10 +134,10 @@ export class StallDetector {
     const forMs = stalledForMs({ sinceMs, progressAtMs, ackWaitMs }, nowMs);
     const full = `all ${windowSize} slots of maxInFlight are taken`;
     if (forMs !== undefined && failing.length === 0) {
-      const advice = 'shorten the delay, or raise maxInFlight';
+      const remedy = 'shorten the delay, or raise maxInFlight';
       return this.toStall('deferred', oldest.message, forMs, {
         cause: ` is deferred, and ${full} by deferred events`,
-        advice,
+        remedy,
       });
     }
     if (forMs !== undefined) {
@@ -159,16 +160,17 @@ export class StallDetector {
     const wait = { sinceMs: getSinceMs(oldest), progressAtMs: this.progressAtMs, ackWaitMs: options.ackWaitMs };
     const forMs = stalledForMs(wait, clock.nowMs());
     if (forMs === undefined) return undefined;
-    const advice = "with ackMode 'manual' the handler must call context.ack()";
+    const remedy = "with ackMode 'manual' the handler must call context.ack()";
     return this.toStall('unacked', oldest.message, forMs, {
       cause: ' was handled, but no event has been acked',
-      advice,
+      remedy,
     });
   }
 
   private toFailingStall(kind: HandlerStall['kind'], event: FailedEvent, forMs: number, cause: string): HandlerStall {
-    const advice = joinAdvice('fix that error', this.describeSkip(event.message) ?? 'set the option deadLetter');
-    return this.toStall(kind, event.message, forMs, { cause, lastError: event.failure.lastError, advice });
+    const command = this.getSkipCommand(event.message);
+    const remedy = joinRemedies('fix that error', command === undefined ? 'set the option deadLetter' : skipRemedy);
+    return this.toStall(kind, event.message, forMs, { cause, lastError: event.failure.lastError, remedy, command });
   }
 
   /** `details.cause` continues the name of the event. */
@@ -182,10 +184,10 @@ export class StallDetector {
     return { ...details, kind, sequence, work, forMs, cause: `event ${sequence}${details.cause}` };
   }
 
-  private describeSkip({ subject, sequence }: StoredEvent): string | undefined {
+  private getSkipCommand({ subject, sequence }: StoredEvent): string | undefined {
     const { options, service, deadLetterRequests } = this.setup;
     if (options.deadLetter === undefined || deadLetterRequests === undefined) return undefined;
-    return `skip the event with ${deadLetterCommand(subject, service, sequence)}`;
+    return deadLetterCommand(subject, service, sequence);
   }
 }
 
@@ -204,6 +206,8 @@ interface HangingRun {
 
 type StoredEvent = Pick<DriverMessage, 'subject' | 'sequence'>;
 
-function joinAdvice(...options: readonly (string | undefined)[]): string | undefined {
-  return options.filter((option) => option !== undefined).join('; or ') || undefined;
+const skipRemedy = 'skip the event';
+
+function joinRemedies(...options: readonly (string | undefined)[]): string {
+  return options.filter((option) => option !== undefined).join('; or ');
 }

@@ -6,6 +6,7 @@ import type { ChannelSource } from '../reports/channel-info.js';
 import { queueMicrotask } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
 import type { EncodedData } from '../util/encoded-data.js';
+import type { Problem } from '../reports/problems.js';
 import type { CoreNats } from './core-nats.js';
 import type { WaitingStream } from './waiting-stream.js';
 
@@ -162,7 +163,7 @@ export interface Driver {
    * Current problems that block handling or publishing, each with its fix, including the error of the last attempt to
    * connect. Each was also emitted as an event.
    */
-  problems?(): readonly string[];
+  problems?(): readonly Problem[];
 
   /** Describes the broker for log messages. */
   describe(): BrokerDescription;

@@ -7,6 +7,8 @@ export abstract class StanError extends Error {
   abstract readonly code: StanErrorCode;
   /** True if the same call may succeed later without a change by the caller. */
   readonly retryable: boolean = false;
+  /** How to fix it, which is also the end of the message. Set by errors that health may report. @internal */
+  declare advice?: string;
 
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);

@@ -25,6 +25,7 @@ export class ConnectFailedError extends StanError {
     const shownReason = hidesHost ? reason.replace(/(\bE[A-Z_]{4,}) .*/s, '$1') : reason;
     const hint = hidesHost ? commaHint : '';
     super(`could not connect to ${shown.join(', ')}: ${shownReason}; ${advice}${hint}`, hidesHost ? {} : errorOptions);
+    this.advice = advice + hint;
     this.reason = shownReason;
     this.servers = Object.freeze(shown);
     this.retryable = retryable;
@@ -78,10 +79,12 @@ export class ConnectTimeoutError extends StanError {
   ) {
     const shown = redactServerUrls(servers);
     const { broker = 'STAN server', clusterId, advice = stanAdvice(clusterId), ...errorOptions } = options;
-    const message = `no ${broker} responded at ${shown.join(', ')} within ${timeoutMs} ms; ${advice}`;
+    const message = `no ${broker} responded at ${shown.join(', ')} within ${timeoutMs} ms`;
     // The cause may name a host.
     const hidesHost = servers.some(mayBeCredentials);
-    super(hidesHost ? message + commaHint : message, hidesHost ? {} : errorOptions);
+    const fullAdvice = hidesHost ? advice + commaHint : advice;
+    super(`${message}; ${fullAdvice}`, hidesHost ? {} : errorOptions);
+    this.advice = fullAdvice;
     this.servers = Object.freeze(shown);
   }
 }
@@ -289,6 +292,7 @@ export class SubscribeFailedError extends StanError {
     }: SubscribeFailedDetails = {},
   ) {
     super(`${about}: ${reason}; ${advice}`, options);
+    this.advice = advice;
     this.retryable = retryable;
   }
 }
@@ -308,9 +312,8 @@ export class SubscribeTimeoutError extends StanError {
     readonly timeoutMs: number,
     options?: ErrorOptions,
   ) {
-    super(
-      `the server did not confirm the subscription to "${subject}" within ${timeoutMs} ms; raise connectTimeoutMs if the server is slow`,
-      options,
-    );
+    const advice = 'raise connectTimeoutMs if the server is slow';
+    super(`the server did not confirm the subscription to "${subject}" within ${timeoutMs} ms; ${advice}`, options);
+    this.advice = advice;
   }
 }

@@ -74,6 +74,7 @@ export class PublishRefusedError extends StanError {
   ) {
     const { mayBeStored = false, retryable = false, advice = getAdvice(retryable), ...errorOptions } = options;
     super(`the server refused to store the event for "${subject}": ${reason}; ${advice}`, errorOptions);
+    this.advice = advice;
     this.mayBeStored = mayBeStored;
     this.retryable = retryable;
   }

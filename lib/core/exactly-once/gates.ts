@@ -1,7 +1,10 @@
 import { isUnfinished, withRunningHandler } from '../errors/delivery.js';
+import { describeValue } from '../errors/describe.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import { ConnectionLimit } from '../limits/connection-limit.js';
-import type { ParkedStream } from '../store/event-store.js';
+import type { Problem } from '../reports/problems.js';
+import type { ParkedGap, ParkedStream } from '../store/event-store.js';
+import { formatCount } from '../util/format.js';
 import type { GatedHandler, GateSetup, Gate } from './gated-handler.js';
 import { EarlyEvents } from './gated-handler.js';
 import { InboxGate } from './inbox-gate.js';
@@ -28,7 +31,8 @@ export class Gates {
     this.early = new EarlyEvents(setup.clock);
     this.parked = new ParkedEvents(setup, handlers, onStoreFailure);
     this.sweeper = new ParkedSweeper(setup, this.parked, collectGapWarnMs(handlers), onStoreFailure);
-    setup.problems.watch(() => this.findProblem());
+    setup.problems.watch(() => this.findOutage());
+    setup.problems.watch(() => toGapProblems(this.sweeper.openGaps));
     for (const handler of handlers) {
       const { version } = handler.options;
       if (version === undefined) continue;
@@ -38,14 +42,14 @@ export class Gates {
 
   /** Gaps that stay open; see `ParkedSweeper`. */
   get openGapCount(): number {
-    return this.sweeper.openGapCount;
+    return this.sweeper.openGaps.length;
   }
 
   /** An outage that an event ran into is reported by `recordOutage()`, and takes precedence. */
-  private findProblem(): string | undefined {
+  private findOutage(): Problem | undefined {
     if (this.setup.problems.get(this) !== undefined) return undefined;
     const reason = this.sweeper.problem;
-    return reason === undefined ? undefined : describeOutage(reason);
+    return reason === undefined ? undefined : toOutageProblem(reason);
   }
 
   /**
@@ -108,7 +112,7 @@ export class Gates {
 
   recordOutage(reason: string, { options }: Pick<GatedHandler, 'options'>): void {
     // Expire the problem: another member may get the redelivery, and this one would never see the store recover.
-    this.setup.problems.report(this, describeOutage(reason), options.ackWaitMs * 2);
+    this.setup.problems.report(this, toOutageProblem(reason), options.ackWaitMs * 2);
   }
 
   private withWaitTracking(handler: GatedHandler): GatedHandler {
@@ -148,8 +152,28 @@ const waitBeforeHandler =
   'the event store: a free connection, or a lock of a handler that hangs, which idle_in_transaction_session_timeout of ' +
   'Postgres releases';
 
-function describeOutage(reason: string): string {
-  return `events are redelivered until the event store works: ${reason}`;
+function toOutageProblem(reason: string): Problem {
+  return { kind: 'store', cause: `events are redelivered until the event store works: ${reason}` };
+}
+
+/** One problem for each service and stream, which names the oldest gap. */
+function toGapProblems(gaps: readonly ParkedGap[]): Problem[] {
+  const groups = new Map<string, { readonly oldest: ParkedGap; readonly count: number }>();
+  for (const gap of gaps) {
+    const name = JSON.stringify([gap.consumer, gap.stream]);
+    const { oldest = gap, count = 0 } = groups.get(name) ?? {};
+    groups.set(name, { oldest: gap.sinceMs < oldest.sinceMs ? gap : oldest, count: count + 1 });
+  }
+  return [...groups.values()].map(({ oldest: { consumer, stream, key, expected, parked }, count }) => {
+    const others = count === 1 ? '' : ` (and a version of ${formatCount(count - 1, 'more key')})`;
+    return {
+      kind: 'missing-version',
+      service: consumer,
+      cause: `version ${expected} of ${stream} ${describeValue(key)} is missing, with ${formatCount(parked, 'later event')} parked${others}`,
+      remedy:
+        'unless it waits for a retry or in a backlog, publish it again or replay its dead letter; skip it only as a last resort',
+    };
+  });
 }
 
 function collectGapWarnMs(handlers: readonly GatedHandler[]): Map<string, number> {

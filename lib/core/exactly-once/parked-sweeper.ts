@@ -21,7 +21,7 @@ export class ParkedSweeper {
   private readonly reported = new Map<string, number>();
   /** The gaps whose version was waiting for a retry at the last check. */
   private retried = new Set<string>();
-  private openGaps = 0;
+  private open: readonly ParkedGap[] = [];
   private nextGapsAtMs = -Infinity;
   private pauseMs: number;
   private readonly duePace = new Pace();
@@ -40,8 +40,8 @@ export class ParkedSweeper {
   }
 
   /** Gaps that were open for longer than their `gapWarnMs` at the last sweep. */
-  get openGapCount(): number {
-    return this.openGaps;
+  get openGaps(): readonly ParkedGap[] {
+    return this.open;
   }
 
   /** Why the last sweep has failed. */
@@ -149,7 +149,7 @@ export class ParkedSweeper {
     const open = missing.filter((gap) => !this.retried.has(gapName(gap)));
     this.retried = new Set(old.map(gapName));
     for (const gap of missing) this.retried.delete(gapName(gap));
-    this.openGaps = open.length;
+    this.open = open;
     const names = new Set(open.map((gap) => gapName(gap)));
     for (const name of this.reported.keys()) if (!names.has(name)) this.reported.delete(name);
     for (const gap of open) this.reportGap(gap, now - gap.sinceMs);

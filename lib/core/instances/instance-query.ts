@@ -3,6 +3,8 @@ import { randomUUID } from 'node:crypto';
 import type { Driver } from '../driver/driver.js';
 import { systemClock } from '../util/clock.js';
 import { discoverySubject } from './group-members.js';
+import { decodeProblem, encodeProblem } from './reported-problem.js';
+import type { ReportedProblem } from './reported-problem.js';
 
 /*
  * Neither broker reports which unacked events keep failing, so the commands ask the running instances. Query and replies
@@ -70,17 +72,6 @@ export interface ReportedHandler {
   readonly failing: number;
 }
 
-export interface ReportedProblem {
-  readonly text: string;
-  /** Set if `doctor` may also learn of the problem from the failing events, or from a database. */
-  readonly kind?: 'stall' | 'outbox' | 'gap';
-  /** The subscription, if the problem concerns only one. */
-  readonly service?: string | undefined;
-  readonly subject?: string | undefined;
-  /** The event that a stall names. */
-  readonly sequence?: number;
-}
-
 /**
  * Selects events of one subject by sequence. A query without it selects all; that of an older release selects the events
  * that are stalled, past their `maxDeliveries`, or have been failing for two minutes.
@@ -115,8 +106,9 @@ export function serveFailingEvents(
     const { failingQuery: id, cluster: queried, filter, stalls, all } = parseObject(data);
     if (typeof id !== 'string' || queried !== cluster) return;
     const isSelected = all === true && filter === undefined ? () => true : toPredicate(filter, stalls === true);
-    let instance = describe();
-    if (instance === undefined) return;
+    const described = describe();
+    if (described === undefined) return;
+    let instance = { ...described, problems: described.problems?.map(encodeProblem) };
     let events = list().flatMap((ofHandler) =>
       ofHandler
         .filter(isSelected)
@@ -146,7 +138,8 @@ export async function queryInstances(
   const send = driver.openDiscovery(discoverySubject, (data) => {
     const { failingReply, events, instance } = parseObject(data);
     if (failingReply !== id || !Array.isArray(events)) return;
-    if (isRunningInstance(instance)) instances.push(instance);
+    if (isRunningInstance(instance))
+      instances.push({ ...instance, problems: instance.problems?.flatMap((problem) => decodeProblem(problem) ?? []) });
     for (const event of events.filter(isFailingEvent)) {
       const key = JSON.stringify([event.service, event.subject, event.pattern, event.sequence]);
       const other = found.get(key);
@@ -191,11 +184,9 @@ function isRunningInstance(value: unknown): value is RunningInstance {
   const { services, control = '', clientId = '', timings = [], handlers = [], problems = [] } = toFields(value);
   const isHandler = ({ service, subject, handler, running, waiting, failing }: Fields): boolean =>
     hasTypes([service, subject, handler], [running, waiting, failing]);
-  const isProblem = ({ text, service = '', subject = '', sequence = 0 }: Fields): boolean =>
-    hasTypes([text, service, subject], [sequence]);
   if (!Array.isArray(timings) || timings.includes(null)) return false;
   if (!Array.isArray(handlers) || !handlers.map(toFields).every(isHandler)) return false;
-  if (!Array.isArray(problems) || !problems.map(toFields).every(isProblem)) return false;
+  if (!Array.isArray(problems)) return false;
   return Array.isArray(services) && hasTypes([control, clientId, ...(services as unknown[])], []);
 }
 

@@ -1,7 +1,8 @@
 import { errorText, isError } from '../errors/describe.js';
 import { isObject } from '../options/rules.js';
 import type { StanRateLimiter } from '../options/server-and-client.js';
-import type { ProblemRegistry } from '../reports/problems.js';
+import { describeProblem } from '../reports/problems.js';
+import type { Problem, ProblemRegistry, ProblemScope } from '../reports/problems.js';
 import { isDoneWithin, realTimeOf } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
 import type { Limit, LimitUser } from './limit.js';
@@ -86,9 +87,10 @@ export class Quota implements Limit {
     } catch (error) {
       if (this.waiting.size === 0) return retryMs;
       const isKnown = problems.get(this.problemKey) !== undefined;
-      const text = `events wait because the rate limiter "${name}" fails: ${errorText(error, 300)}; check its store`;
-      problems.report(this.problemKey, text);
-      if (!isKnown) log.warn(text);
+      const cause = `events wait because the rate limiter "${name}" fails: ${errorText(error, 300)}`;
+      const problem: Problem = { ...this.setup.owner, kind: 'rate-limiter', cause, remedy: 'check its store' };
+      problems.report(this.problemKey, problem);
+      if (!isKnown) log.warn(describeProblem(problem));
       return retryMs;
     }
   }
@@ -102,6 +104,8 @@ interface QuotaSetup {
   readonly problems: ProblemRegistry;
   /** Quotas with the same key report one problem between them. */
   readonly problemKey?: object;
+  /** The handler, if no other uses the limiter. */
+  readonly owner?: Omit<ProblemScope, 'kind'> | undefined;
   readonly log: { log(text: string): void; warn(text: string): void };
 }
 

@@ -1,5 +1,6 @@
 import { errorText } from '../errors/describe.js';
-import { ProblemRegistry } from '../reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../reports/problems.js';
+import type { Problem } from '../reports/problems.js';
 import type { OutboxStats } from '../store/outbox-store.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
@@ -25,7 +26,7 @@ export class OutboxMonitor {
     this.task = new PeriodicTask({ clock, intervalMs, run: () => this.checkStats() });
   }
 
-  get problems(): readonly string[] {
+  get problems(): readonly Problem[] {
     return this.registry.list();
   }
 
@@ -46,7 +47,8 @@ export class OutboxMonitor {
     // A single failure of the stats may be left over from an outage that has ended.
     const failure =
       this.setup.getFailure() ?? (this.statsFailure?.isRepeated === true ? this.statsFailure.text : undefined);
-    this.update('failing', failure && `the outbox cannot use its database, and keeps retrying: ${failure}`);
+    const cause = `the outbox cannot use its database, and keeps retrying: ${failure ?? ''}`;
+    this.update('failing', failure === undefined ? undefined : { cause });
   }
 
   private async checkStats(): Promise<void> {
@@ -65,26 +67,31 @@ export class OutboxMonitor {
 
   private onStats(stats: OutboxStats): void {
     const { waiting, refused, oldestMs } = stats;
-    const refusal =
-      `the broker refuses ${formatCount(refused, 'event')} of the outbox, blocking later events of the same key: ` +
-      'run nestjs-stan outbox list to see why';
-    const backlog = `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${formatCount(waiting, 'event')} waiting: check the broker`;
+    const refusal = {
+      cause: `the broker refuses ${formatCount(refused, 'event')} of the outbox, blocking later events of the same key`,
+      remedy: 'find out why',
+      command: 'nestjs-stan outbox list',
+    };
+    const backlog = {
+      cause: `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${formatCount(waiting, 'event')} waiting`,
+      remedy: 'check the broker',
+    };
     this.update('refused', refused > 0 ? refusal : undefined);
     // A refused event grows old too, and has its own message.
     if (refused === 0 || this.registry.get('late') !== undefined)
       this.update('late', oldestMs > maxOutboxAgeMs ? backlog : undefined);
   }
 
-  private update(kind: keyof typeof recoveries, problem: string | undefined): void {
+  private update(key: keyof typeof recoveries, problem: Omit<Problem, 'kind'> | undefined): void {
     if (this.isStopped) return;
     const { logger } = this.setup;
     if (problem === undefined) {
-      if (this.registry.clear(kind)) logger.log(recoveries[kind]);
+      if (this.registry.clear(key)) logger.log(recoveries[key]);
       return;
     }
     // The text changes with every count, so only the beginning is logged.
-    if (this.registry.get(kind) === undefined) logger.warn(problem);
-    this.registry.report(kind, problem);
+    if (this.registry.get(key) === undefined) logger.warn(describeProblem(problem));
+    this.registry.report(key, { ...problem, kind: 'outbox' });
   }
 }
 

@@ -1,20 +1,21 @@
+import type { StanError } from '../errors/base.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
 
-/** The reasons why work is not getting done, one sentence each. While there are any, health is `degraded`. */
+/** The reasons why work is not getting done. While there are any, health is `degraded`. */
 export class ProblemRegistry {
-  private readonly reported = new Map<ProblemKey, { readonly text: string; readonly untilMs: number }>();
+  private readonly reported = new Map<ProblemKey, { readonly problem: Problem; readonly untilMs: number }>();
   private readonly checks = new Set<ProblemCheck>();
 
   constructor(private readonly clock: Clock = systemClock) {}
 
   /**
    * Lists a problem until it is cleared, or has not been reported again for `lastsMs`. Returns true if it is new or its
-   * text has changed, which is when to log it.
+   * cause has changed, which is when to log it.
    */
-  report(key: ProblemKey, text: string, lastsMs = Infinity): boolean {
-    const isNew = this.get(key) !== text;
-    this.reported.set(key, { text, untilMs: this.clock.nowMs() + lastsMs });
+  report(key: ProblemKey, problem: Problem, lastsMs = Infinity): boolean {
+    const isNew = this.get(key)?.cause !== problem.cause;
+    this.reported.set(key, { problem, untilMs: this.clock.nowMs() + lastsMs });
     return isNew;
   }
 
@@ -25,11 +26,11 @@ export class ProblemRegistry {
     return wasListed;
   }
 
-  /** The text of a reported problem, while it lasts. */
-  get(key: ProblemKey): string | undefined {
-    const problem = this.reported.get(key);
-    if (problem === undefined) return undefined;
-    if (problem.untilMs > this.clock.nowMs()) return problem.text;
+  /** A reported problem, while it lasts. */
+  get(key: ProblemKey): Problem | undefined {
+    const entry = this.reported.get(key);
+    if (entry === undefined) return undefined;
+    if (entry.untilMs > this.clock.nowMs()) return entry.problem;
     this.reported.delete(key);
     return undefined;
   }
@@ -43,7 +44,7 @@ export class ProblemRegistry {
     return () => void this.checks.delete(check);
   }
 
-  list(): string[] {
+  list(): Problem[] {
     const reported = [...this.reported.keys()].flatMap((key) => this.get(key) ?? []);
     return [...reported, ...[...this.checks].flatMap((check) => check() ?? [])];
   }
@@ -52,7 +53,70 @@ export class ProblemRegistry {
 /** Identifies a problem: a name, or the affected object. */
 type ProblemKey = string | object;
 
-type ProblemCheck = () => string | readonly string[] | undefined;
+type ProblemCheck = () => Problem | readonly Problem[] | undefined;
+
+/** One reason why work is not getting done. Health and the log print it with {@link describeProblem}. */
+export interface Problem {
+  readonly kind: ProblemKind;
+  /** Set if it concerns only one subject, or the pattern of one handler. It becomes a label of a metric. */
+  readonly subject?: string | undefined;
+  readonly service?: string | undefined;
+  /** `Class.method`, if it concerns only one handler. */
+  readonly handler?: string | undefined;
+  /** The event on which a handler has stalled. */
+  readonly sequence?: number | undefined;
+  /** What is wrong. It must make sense without the fields above. */
+  readonly cause: string;
+  /** What to do, without a command: the dashboard shows it next to a button. */
+  readonly remedy?: string | undefined;
+  /** Carries out the last step of the remedy, and is printed after it: "REMEDY with COMMAND". */
+  readonly command?: string | undefined;
+}
+
+/** Alert rules rely on these names. docs/operations/troubleshooting.md explains each. */
+export const problemKinds = [
+  'connection',
+  'permission',
+  'setup',
+  'startup',
+  'stream',
+  'delayed-events',
+  'dead-letters',
+  'stall',
+  'store',
+  'missing-version',
+  'rate-limiter',
+  'schedule',
+  'outbox',
+  'paused',
+] as const;
+
+export type ProblemKind = (typeof problemKinds)[number];
+
+/** What a problem is about. */
+export type ProblemScope = Pick<Problem, 'kind' | 'subject' | 'service' | 'handler'>;
+
+/** The sentence for health and the log. */
+export function describeProblem(problem: Omit<Problem, 'kind'>): string {
+  const remedy = describeRemedy(problem);
+  return remedy === undefined ? problem.cause : `${problem.cause}; ${remedy}`;
+}
+
+export function describeRemedy({ remedy, command }: Pick<Problem, 'remedy' | 'command'>): string | undefined {
+  return remedy === undefined || command === undefined ? remedy : `${remedy} with ${command}`;
+}
+
+/** The problem whose sentence is the message of an error. */
+export function toProblem(scope: ProblemScope, { message, advice }: StanError): Problem {
+  const suffix = `; ${advice ?? ''}`;
+  if (advice === undefined || !message.endsWith(suffix)) return { ...scope, cause: message };
+  return { ...scope, cause: message.slice(0, -suffix.length), remedy: advice };
+}
+
+/** A server and its client have the same problem while the broker is down. */
+export function withoutDuplicates(problems: readonly Problem[]): Problem[] {
+  return [...new Map(problems.map((problem) => [describeProblem(problem), problem])).values()];
+}
 
 /** Work is stalled when it has waited for three ack waits while nothing that it waits for has finished. */
 export function stallLimitMs(ackWaitMs: number): number {
@@ -74,22 +138,20 @@ export function stalledForMs({ sinceMs, progressAtMs = sinceMs, ackWaitMs }: Wai
   return forMs >= stallLimitMs(ackWaitMs) ? forMs : undefined;
 }
 
-export interface Stall {
+export interface Stall extends Pick<Problem, 'remedy' | 'command'> {
   /** What is stalled, with its subject: `"orders" in Orders.onOrder`. */
   readonly work: string;
   readonly forMs: number;
   /** What it waits for, naming the event. */
   readonly cause: string;
   readonly lastError?: string | undefined;
-  readonly advice?: string | undefined;
 }
 
-/** Words a stall for health and the log. */
-export function describeStall({ work, forMs, cause, lastError, advice }: Stall): string {
-  const parts = [`${work} has been stalled for ${formatDuration(forMs)}: ${cause}`];
-  if (lastError !== undefined) parts.push(`last error: ${lastError}`);
-  if (advice !== undefined) parts.push(advice);
-  return parts.join('; ');
+export function toStallProblem(scope: Omit<Problem, 'kind' | 'cause'>, stall: Stall): Problem {
+  const { work, forMs, lastError, remedy, command } = stall;
+  const error = lastError === undefined ? '' : `; last error: ${lastError}`;
+  const cause = `${work} has been stalled for ${formatDuration(forMs)}: ${stall.cause}${error}`;
+  return { ...scope, kind: 'stall', cause, remedy, command };
 }
 
 function formatDuration(ms: number): string {

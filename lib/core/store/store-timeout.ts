@@ -61,7 +61,7 @@ export async function waitForPrepare(
   { problems, clock = systemClock }: { readonly problems?: ProblemRegistry; readonly clock?: Clock } = {},
 ): Promise<void> {
   const text = "the start is waiting for the event store's database to respond, or to finish a migration";
-  problems?.report(preparing, text);
+  problems?.report(preparing, { kind: 'startup', cause: text });
   const cancelWarning = afterRealTime(clock, storeTimeoutMs, () => warn(text));
   try {
     await withStoreTimeout(() => preparing, { clock, timeoutMs: prepareTimeoutMs });

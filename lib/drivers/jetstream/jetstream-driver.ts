@@ -29,6 +29,7 @@ import { errorText } from '../../core/errors/describe.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { CancelFailedError } from '../../core/errors/publish.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
+import type { Problem } from '../../core/reports/problems.js';
 import { isDoneWithin, nsPerMs, queueMicrotask } from '../../core/util/clock.js';
 import type { EncodedData } from '../../core/util/encoded-data.js';
 import { CoreClient } from '../shared/core-client.js';
@@ -146,7 +147,7 @@ export class JetStreamDriver implements Driver {
       onLookup: (subject, problem) => {
         const key = `events for ${subject}`;
         if (problem === undefined) this.reconnector.problems.clear(key);
-        else this.reconnector.report(key, problem, transientProblemMs);
+        else this.reconnector.report(key, { kind: 'stream', subject }, problem, transientProblemMs);
       },
     });
     this.streamRouter = this.publisher;
@@ -187,7 +188,7 @@ export class JetStreamDriver implements Driver {
     return { broker: jetStreamBroker.broker, afterTransportLost: 'streams and consumers stay as they are meanwhile' };
   }
 
-  problems(): readonly string[] {
+  problems(): readonly Problem[] {
     return this.reconnector.problems.list();
   }
 
@@ -484,7 +485,7 @@ export class JetStreamDriver implements Driver {
       const reason = `the stream "${config.name}" sends no acks (no_ack), so no event is known to be stored`;
       const key = `acks of "${subject}"`;
       const error = new SubscribeFailedError(subject, reason, { advice: 'remove no_ack from the stream', about: key });
-      this.reconnector.report(`acks of ${config.name}`, error, transientProblemMs);
+      this.reconnector.report(`acks of ${config.name}`, { kind: 'stream', subject }, error, transientProblemMs);
     } catch {
       // The publishes themselves fail with the reason.
     }

@@ -41,7 +41,7 @@ export class ServerErrors {
     if (error.name !== 'PermissionViolationError' || subject === undefined) {
       const { advice } = classifyConnectError(error.message) ?? {};
       const details = { cause: error, ...(advice !== undefined && { advice }) };
-      this.reconnector.report('login', new ConnectFailedError(servers, error.message, details));
+      this.reconnector.report('login', { kind: 'connection' }, new ConnectFailedError(servers, error.message, details));
       return;
     }
     const isPublish = (error as { readonly operation?: string }).operation === 'publish';
@@ -62,6 +62,6 @@ export class ServerErrors {
     const reason = `this user may not ${action} to it, so ${effect}`;
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
-    this.reconnector.report(`permission ${subject}`, error, transientProblemMs);
+    this.reconnector.report(`permission ${subject}`, { kind: 'permission' }, error, transientProblemMs);
   }
 }

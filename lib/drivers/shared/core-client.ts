@@ -75,7 +75,9 @@ export class CoreClient implements CoreNats {
     const reason = `this user may not subscribe to it, so no ${queue === undefined ? 'replies' : 'requests'} arrive`;
     const advice = `add "${subject}" to its permissions to subscribe`;
     const about = `permission for "${subject}"`;
-    this.reconnector.report(listener, new SubscribeFailedError(subject, reason, { advice, about }));
+    // The subject of replies is random.
+    const scope = { kind: 'permission', subject: queue === undefined ? undefined : subject } as const;
+    this.reconnector.report(listener, scope, new SubscribeFailedError(subject, reason, { advice, about }));
     listener.retry?.cancel();
     listener.retry = realTimeOf(this.reconnector.clock).startTimer(retryDelayMs, () =>
       this.isUp() ? void this.subscribe(listener) : this.retryLater(listener),

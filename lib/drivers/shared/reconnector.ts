@@ -6,7 +6,8 @@ import type { StanError } from '../../core/errors/base.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import { StanClosedError } from '../../core/errors/connection.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
-import { ProblemRegistry } from '../../core/reports/problems.js';
+import { ProblemRegistry, toProblem } from '../../core/reports/problems.js';
+import type { ProblemScope } from '../../core/reports/problems.js';
 import { Backoff } from '../../core/util/backoff.js';
 import { pauseFor, systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
@@ -100,8 +101,8 @@ export class Reconnector {
   }
 
   /** Like `ProblemRegistry.report()`, and emits a warning if the problem is new. */
-  report(key: string | object, error: StanError, lastsMs = Infinity): void {
-    if (this.problems.report(key, error.message, lastsMs)) this.emit({ type: 'warning', error });
+  report(key: string | object, scope: ProblemScope, error: StanError, lastsMs = Infinity): void {
+    if (this.problems.report(key, toProblem(scope, error), lastsMs)) this.emit({ type: 'warning', error });
   }
 
   /**
@@ -115,7 +116,7 @@ export class Reconnector {
     tries: Pick<Attempts, 'isFinal' | 'limitMs'>,
   ): Promise<Result> {
     const onFailed: Attempts['onFailed'] = (failed) => {
-      this.problems.report(subscription, failed.error.message);
+      this.problems.report(subscription, toProblem({ kind: 'stream', subject }, failed.error));
       this.emit({ type: 'subscribeAttemptFailed', subject, ...failed });
     };
     try {
@@ -127,7 +128,7 @@ export class Reconnector {
 
   /** Reports a failed attempt to connect. Its error is listed as a problem until requests can be sent again. */
   connectFailed(failed: FailedAttempt): void {
-    this.problems.report(connectionProblem, failed.error.message);
+    this.problems.report(connectionProblem, toProblem({ kind: 'connection' }, failed.error));
     this.emit({ type: 'connectAttemptFailed', ...failed });
   }
 
@@ -204,7 +205,7 @@ export class Reconnector {
   giveUp(error: StanError): void {
     if (this.stopped.aborted) return;
     this.givenUpWith = error;
-    this.problems.report(connectionProblem, error.message);
+    this.problems.report(connectionProblem, toProblem({ kind: 'connection' }, error));
     this.stop();
     this.host.onGivenUp(error);
     this.events.emit({ type: 'gaveUp', error });

@@ -23,6 +23,7 @@ import {
 } from '../../core/errors/connection.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
+import type { Problem } from '../../core/reports/problems.js';
 import { isDoneWithin, queueMicrotask, setImmediate } from '../../core/util/clock.js';
 import type { EncodedData } from '../../core/util/encoded-data.js';
 import { CoreClient } from '../shared/core-client.js';
@@ -110,7 +111,7 @@ export class StanDriver implements Driver {
     return { broker: stanBroker.broker, afterTransportLost: 'the session may survive it' };
   }
 
-  problems(): readonly string[] {
+  problems(): readonly Problem[] {
     return this.reconnector.problems.list();
   }
 
@@ -231,7 +232,7 @@ export class StanDriver implements Driver {
       onResponsive: (silentMs) => this.serverResponsive(session, silentMs),
       onLost: (error, isUnknownClient) => this.sessionLost(session, error, isUnknownClient),
       onWarning: (error) => this.warn(error),
-      onRefused: (error) => this.reconnector.report('login', error),
+      onRefused: (error) => this.reconnector.report('login', { kind: 'connection' }, error),
       onReconnectFailed: (error, retryInMs) => this.reconnector.reconnectFailed(error, retryInMs),
       onForbidden: (subject, action) => this.reportForbidden(subject, action),
     };
@@ -354,7 +355,7 @@ export class StanDriver implements Driver {
     const reason = `this user must not ${action} to it, so ${effect}`;
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
-    this.reconnector.report(`permission ${subject}`, error, permissionProblemMs);
+    this.reconnector.report(`permission ${subject}`, { kind: 'permission' }, error, permissionProblemMs);
   }
 
   /** Warns only once about each missing member of the installed packages, since it is missing in every session. */

@@ -3,6 +3,8 @@ import { Transport } from '@nestjs/microservices';
 import type { Driver } from '../../core/driver/driver.js';
 import type { GatedHandler } from '../../core/exactly-once/gated-handler.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { describeProblem } from '../../core/reports/problems.js';
+import type { Problem } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import type { CheckedHandlers } from '../handlers/handlers.js';
 import { nestPatches } from '../patches/patch-table.js';
@@ -66,8 +68,9 @@ export class Diagnostics {
   /** Set if Nest registered a handler without going through the patched registration. */
   isNestUnpatched = false;
   /** Set, and logged, by `ServiceDiagnostics` if the app serves HTTP but has not started its handlers. */
-  notStarted: string | undefined;
-  private ignored: { readonly app: AttachedApp; readonly moduleCount: number; readonly problems: string[] } | undefined;
+  notStarted: Problem | undefined;
+  private ignored:
+    { readonly app: AttachedApp; readonly moduleCount: number; readonly problems: Problem[] } | undefined;
   private readonly logged = new Set<string>();
 
   constructor(
@@ -99,21 +102,21 @@ export class Diagnostics {
   }
 
   /** Reasons why events are not handled, or not correctly. Each is logged once. */
-  findProblems(transportId: unknown, hasHandlers: boolean): readonly string[] {
+  findProblems(transportId: unknown, hasHandlers: boolean): readonly Problem[] {
     const problems = [
       ...(this.isNestUnpatched ? [unpatchedNest] : []),
-      ...(this.app?.missingPatches ?? []).map((name) => {
+      ...(this.app?.missingPatches ?? []).map((name): Problem => {
         const { target, ifMissing } = nestPatches[name];
-        return `nestjs-stan cannot patch ${target} in this version of Nest: ${ifMissing}`;
+        return { kind: 'setup', cause: `nestjs-stan cannot patch ${target} in this version of Nest: ${ifMissing}` };
       }),
       ...this.findIgnored(transportId, hasHandlers),
     ];
-    for (const problem of problems) this.warnOnce(problem);
+    for (const problem of problems) this.warnOnce(describeProblem(problem));
     return this.notStarted === undefined ? problems : [this.notStarted, ...problems];
   }
 
   /** Cached, since each health check asks. Only a new registration or a lazily loaded module changes the result. */
-  private findIgnored(transportId: unknown, hasHandlers: boolean): readonly string[] {
+  private findIgnored(transportId: unknown, hasHandlers: boolean): readonly Problem[] {
     const { app, ignored } = this;
     if (app === undefined) return [];
     const { modules, registeredModules } = app;
@@ -121,7 +124,12 @@ export class Diagnostics {
     const problems = [
       ...findIgnoredMethods(modules, registeredModules, transportId),
       ...(hasHandlers ? [] : findOtherTransportHandlers(modules, transportId, app.listTransportIds())),
-    ].map(({ name, reason }) => `${name} is not subscribed: ${reason}`);
+    ].map(({ name, reason, remedy }): Problem => ({
+      kind: 'setup',
+      handler: name,
+      cause: `${name} is not subscribed: ${reason}`,
+      remedy,
+    }));
     this.ignored = { app, moduleCount: modules.size, problems };
     return problems;
   }
@@ -142,10 +150,13 @@ interface Connected {
   readonly driver: Driver;
 }
 
-const unpatchedNest =
-  'this app runs on another copy of @nestjs/microservices than nestjs-stan: a failure of a handler arrives as "Internal ' +
-  'server error", so NonRetriableException and RetryLaterException have no effect; install nestjs-stan in the folder ' +
-  'of this app, or use one version of Nest throughout';
+const unpatchedNest: Problem = {
+  kind: 'setup',
+  cause:
+    'this app runs on another copy of @nestjs/microservices than nestjs-stan: a failure of a handler arrives as "Internal ' +
+    'server error", so NonRetriableException and RetryLaterException have no effect',
+  remedy: 'install nestjs-stan in the folder of this app, or use one version of Nest throughout',
+};
 
 /**
  * Returns a startup warning if a handler's ack wait exceeds the database's transaction limit. Never rejects: an

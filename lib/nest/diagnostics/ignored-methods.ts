@@ -47,8 +47,8 @@ export function findOtherTransportHandlers(
       if (typeof patterns?.transport !== 'number' || running.has(patterns.transport)) return [];
       if (declaresFor(patterns, transportId)) return [];
       const id = `Transport.${Transport[patterns.transport] ?? patterns.transport}`;
-      const reason = `it is for ${id} only; if this server replaces that transport, call setTransportId(${id}) on it`;
-      return [{ name: `${getClassName(prototype)}.${key}`, reason }];
+      const remedy = `if this server replaces that transport, call setTransportId(${id}) on it`;
+      return [{ name: `${getClassName(prototype)}.${key}`, reason: `it is for ${id} only`, remedy }];
     }),
   );
 }
@@ -94,13 +94,20 @@ export interface IgnoredMethod {
   /** `Class.method` */
   readonly name: string;
   readonly reason: string;
+  readonly remedy: string;
 }
 
-const loadedLazily =
-  'its module was loaded lazily, after Nest had registered the handlers; import the module in the app';
+type Explanation = Omit<IgnoredMethod, 'name'>;
 
-const describeProviderHandler = (patterns: string): string =>
-  `it is marked to handle ${patterns}, but its class is a provider; Nest takes handlers from controllers only`;
+const loadedLazily: Explanation = {
+  reason: 'its module was loaded lazily, after Nest had registered the handlers',
+  remedy: 'import the module in the app',
+};
+
+const describeProviderHandler = (patterns: string): Explanation => ({
+  reason: `it is marked to handle ${patterns}, but its class is a provider; Nest takes handlers from controllers only`,
+  remedy: 'move it to a controller',
+});
 
 function listPrototypes(modules: Iterable<NestModule>, kind: 'controllers' | 'providers'): object[] {
   const found = new Set<object>();
@@ -130,21 +137,19 @@ function findIgnoredInController(prototype: object, transportId: unknown, lost: 
     const own = getNestPatterns(method);
     if (own !== undefined) {
       if (isFor(own, transportId) || !declaresFor(own, transportId)) return [];
-      const reason =
-        'the @EventPattern above its @StanEventPattern is for another transport; give it a method of its own';
-      return [{ name, reason }];
+      const reason = 'the @EventPattern above its @StanEventPattern is for another transport';
+      return [{ name, reason, remedy: 'give it a method of its own' }];
     }
     const base = overridden.map(getNestPatterns).find((patterns) => patterns !== undefined);
     if (base !== undefined) {
       if (!isFor(base, transportId)) return [];
-      const reason = `it overrides a method that handles ${formatPatterns(base)} and has no decorator itself; repeat the decorator`;
-      return [{ name, reason }];
+      const reason = `it overrides a method that handles ${formatPatterns(base)} and has no decorator itself`;
+      return [{ name, reason, remedy: 'repeat the decorator' }];
     }
     if (!hasLostItsDecorator(prototype, key, method, lost)) return [];
-    const reason =
-      'it looks like a handler, but has no pattern and no route: add @StanEventPattern; or, if it has @EventPattern, put ' +
-      'that above the decorator that replaces the method';
-    return [{ name, reason }];
+    const remedy =
+      'add @StanEventPattern; or, if it has @EventPattern, put that above the decorator that replaces the method';
+    return [{ name, reason: 'it looks like a handler, but has no pattern and no route', remedy }];
   });
 }
 
@@ -166,25 +171,31 @@ const payloadOrContext = /^[36]:\d+$/;
 /** Decorated members that Nest does not scan. */
 function findUnreachable(prototype: object, transportId: unknown): IgnoredMethod[] {
   const found: IgnoredMethod[] = [];
-  const report = (key: PropertyKey, method: unknown, reason: string): void => {
+  const report = (key: PropertyKey, method: unknown, reason: string, remedy: string): void => {
     const patterns = typeof method === 'function' ? getNestPatterns(method) : undefined;
     if (patterns !== undefined && isFor(patterns, transportId))
-      found.push({ name: `${getClassName(prototype)}.${String(key)}`, reason });
+      found.push({ name: `${getClassName(prototype)}.${String(key)}`, reason, remedy });
   };
   for (const current of getPrototypeChain(prototype)) {
     for (const key of Object.getOwnPropertySymbols(current))
-      report(key, getOwnValue(current, key), 'Nest ignores a method whose name is a symbol; give it a string name');
+      report(key, getOwnValue(current, key), 'Nest ignores a method whose name is a symbol', 'give it a string name');
     for (const [key, method] of getDecoratedMethods(current)) {
       const isAccessor = Object.getOwnPropertyDescriptor(current, key)?.get !== undefined;
       if (isAccessor)
         report(
           key,
           method,
-          'a decorator has made it an accessor, which Nest ignores; remove that decorator: Nest binds handlers itself',
+          'a decorator has made it an accessor, which Nest ignores',
+          'remove that decorator: Nest binds handlers itself',
         );
     }
     for (const key of Object.getOwnPropertyNames(current.constructor))
-      report(key, getOwnValue(current.constructor, key), 'it is static; Nest registers only instance methods');
+      report(
+        key,
+        getOwnValue(current.constructor, key),
+        'it is static; Nest registers only instance methods',
+        'remove "static"',
+      );
   }
   return found;
 }
@@ -196,13 +207,13 @@ function getOwnValue(target: object, key: PropertyKey): unknown {
 function findEventHandlers(
   prototype: object,
   transportId: unknown,
-  describeReason: (patterns: string) => string,
+  explain: (patterns: string) => Explanation,
 ): IgnoredMethod[] {
   return listMethods(prototype).flatMap(({ key, method }) => {
     const patterns = getNestPatterns(method);
     if (patterns === undefined || patterns.isMessageHandler || !isFor(patterns, transportId)) return [];
     const name = `${getClassName(prototype)}.${key}`;
-    return [{ name, reason: describeReason(formatPatterns(patterns)) }];
+    return [{ name, ...explain(formatPatterns(patterns)) }];
   });
 }
 

@@ -1,5 +1,7 @@
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 
+import { describeProblem } from '../../core/reports/problems.js';
+import type { Problem } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
 import type { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
@@ -83,8 +85,9 @@ export class ServiceDiagnostics {
     const names = findHandlers(modules, server.transportId, server.answerRequests);
     if (names.length === 0 || server.isAttached() || server.publishOnly || this.isDelegated) return;
     const missed = server.answerRequests ? 'events or requests' : 'events';
-    const problem = `${names.join(', ')} get no ${missed}: start the app with startService(app, port)`;
+    const cause = `${names.join(', ')} get no ${missed}`;
+    const problem: Problem = { kind: 'setup', cause, remedy: 'start the app with startService(app, port)' };
     server.setNotStarted(problem);
-    this.log.error(problem);
+    this.log.error(describeProblem(problem));
   }
 }

@@ -11,6 +11,7 @@ import {
   pausesVersion,
 } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
+import type { Problem } from '../../core/reports/problems.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 
 /** How long a start waits for the last event of the control channel. STAN does not report that a channel is empty. */
@@ -37,12 +38,12 @@ export class ControlChannel {
   ) {}
 
   /** Why this instance ignores the stored pauses; `undefined` if it applies them. */
-  get problem(): string | undefined {
+  get problem(): Problem | undefined {
     if (this.newerVersion === undefined) return undefined;
-    return (
+    const cause =
       `the pauses on "${this.subject}" are of a newer release (version ${this.newerVersion}, this one reads ` +
-      `${pausesVersion}) and are ignored here; start that release`
-    );
+      `${pausesVersion}) and are ignored here`;
+    return { kind: 'setup', cause, remedy: 'start that release' };
   }
 
   /** Every instance has its own subscription, which starts at the last event. */

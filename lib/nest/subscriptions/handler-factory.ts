@@ -26,7 +26,7 @@ import type { ReplayInbox } from '../handlers/replay-inbox.js';
 import type { Replay } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
 import { logLine } from '../log/log.js';
-import { HandlerSubscription } from './handler-subscription.js';
+import { HandlerSubscription, toProblemOwner } from './handler-subscription.js';
 import type { ServerContext, Subscribed } from './handler-subscription.js';
 import { WaitingStreams } from './waiting-streams.js';
 
@@ -41,7 +41,6 @@ export class HandlerFactory {
   private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
   private wildcardHandlers: readonly SubscribableHandler[] = [];
   private readonly telemetry: GuardedTelemetry | undefined;
-  private readonly quotas = new Map<string | undefined, Quota>();
   private state: 'open' | 'stopped' | 'closed' = 'open';
   private ackWarnedAtMs = -Infinity;
 
@@ -51,13 +50,8 @@ export class HandlerFactory {
     private readonly problems: ProblemRegistry,
     private readonly publisher: DeadLetterPublisher,
   ) {
-    const { clock, options, events } = context;
+    const { options, events } = context;
     this.waiting = new WaitingStreams(context, problems);
-    // Named limiters follow the real clock, so a test harness skips them.
-    for (const [name, given] of options.rateLimiters ?? []) {
-      const limiter = clock.realTime === undefined ? given : { consume: () => Promise.resolve() };
-      this.quotas.set(name, new Quota({ name, limiter, clock, problems, log: events.log }));
-    }
     if (options.telemetry !== undefined)
       this.telemetry = new GuardedTelemetry(options.telemetry, (error) => events.log.failed('the telemetry', error));
   }
@@ -82,6 +76,7 @@ export class HandlerFactory {
       transactional.map((handler) => [handler, this.toGatedHandler(observe(handler), withServiceRecords.has(handler))]),
     );
     if (store !== undefined) this.gates = this.createGates(store, [...gated.values()]);
+    const quotas = this.createQuotas(handlers);
     for (const handler of handlers) {
       const observed = observe(handler);
       const gatedHandler = gated.get(handler);
@@ -89,9 +84,7 @@ export class HandlerFactory {
       const connections = gate === undefined ? undefined : this.gates?.connections;
       const { rateLimit } = handler.options;
       const quota =
-        typeof rateLimit === 'object'
-          ? this.waiting.createRate(handler, rateLimit.perSecond)
-          : this.quotas.get(rateLimit);
+        typeof rateLimit === 'object' ? this.waiting.createRate(handler, rateLimit.perSecond) : quotas.get(rateLimit);
       const limits = [quota, connections].filter((limit) => limit !== undefined);
       const { allowsLongRuns = false } = this.context.driver;
       const setup: DeliveryPipelineSetup = {
@@ -139,6 +132,19 @@ export class HandlerFactory {
   /** Call it when the session closes. */
   close(): void {
     this.state = 'closed';
+  }
+
+  private createQuotas(handlers: readonly SubscribableHandler[]): ReadonlyMap<string | undefined, Quota> {
+    const { clock, options, events } = this.context;
+    const quotas = new Map<string, Quota>();
+    // Named limiters follow the real clock, so a test harness skips them.
+    for (const [name, given] of options.rateLimiters ?? []) {
+      const limiter = clock.realTime === undefined ? given : { consume: () => Promise.resolve() };
+      const [user, other] = handlers.filter((handler) => handler.options.rateLimit === name);
+      const owner = user === undefined || other !== undefined ? undefined : toProblemOwner(user);
+      quotas.set(name, new Quota({ name, limiter, clock, problems: this.problems, owner, log: events.log }));
+    }
+    return quotas;
   }
 
   private createPipelineSetup(
@@ -237,10 +243,10 @@ export class HandlerFactory {
       this.problems.clear(key);
     } catch (error) {
       const reason = describeError(error).message;
-      const text = `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`;
+      const cause = `dead letters cannot be stored on "${subject}", so their events stay pending: ${reason}`;
       // The problem expires, since another instance may get the redelivery and store the dead letter.
       const ackWaitMs = Math.max(...[...this.handlers.keys()].map(({ options }) => options.ackWaitMs));
-      this.problems.report(key, text, redeliveryTimeoutMs(ackWaitMs));
+      this.problems.report(key, { kind: 'dead-letters', subject, cause }, redeliveryTimeoutMs(ackWaitMs));
       throw error;
     }
   }

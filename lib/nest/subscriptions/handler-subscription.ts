@@ -6,7 +6,8 @@ import type { FailingEvent } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { isSharedGroup } from '../../core/options/shared-group.js';
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
-import { describeStall } from '../../core/reports/problems.js';
+import { describeProblem, toStallProblem } from '../../core/reports/problems.js';
+import type { Problem, ProblemScope } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
 import { Mutex } from '../../core/util/synchronization.js';
@@ -133,8 +134,8 @@ export class HandlerSubscription {
     await this.changes.run(() => limit(() => this.closeMembers()));
   }
 
-  findStalls(): HandlerStall[] {
-    return this.pipeline.stalls.findStalls(this.extraWindow.size);
+  listStalls(): Problem[] {
+    return this.findStalls().map((stall) => this.toProblem(stall));
   }
 
   listFailingEvents(): FailingEvent[] {
@@ -152,8 +153,17 @@ export class HandlerSubscription {
     const stalls = this.findStalls();
     const logged = this.loggedStalls;
     this.loggedStalls = stalls;
-    for (const stall of stalls) if (!logged.some(({ kind }) => kind === stall.kind)) log.warn(describeStall(stall));
+    for (const stall of stalls)
+      if (!logged.some(({ kind }) => kind === stall.kind)) log.warn(describeProblem(this.toProblem(stall)));
     if (stalls.length === 0 && logged[0] !== undefined) log.log(`the stall of ${logged[0].work} has ended`);
+  }
+
+  private findStalls(): HandlerStall[] {
+    return this.pipeline.stalls.findStalls(this.extraWindow.size);
+  }
+
+  private toProblem(stall: HandlerStall): Problem {
+    return toStallProblem({ ...toProblemOwner(this.subscribed), sequence: stall.sequence }, stall);
   }
 
   private readonly accept = (message: DriverMessage): void => {
@@ -262,6 +272,14 @@ export class HandlerSubscription {
       () => undefined,
     );
   }
+}
+
+export function toProblemOwner({
+  service,
+  subject,
+  name,
+}: Pick<Subscribed, 'service' | 'subject' | 'name'>): Omit<ProblemScope, 'kind'> {
+  return { service, subject, handler: name };
 }
 
 /** A handler or a replay inbox. */

@@ -4,7 +4,8 @@ import type { Driver } from '../../core/driver/driver.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { isError } from '../../core/errors/describe.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
-import type { ProblemRegistry } from '../../core/reports/problems.js';
+import { describeProblem, toProblem } from '../../core/reports/problems.js';
+import type { ProblemRegistry, ProblemScope } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
 import { PeriodicTask } from '../../core/util/periodic-task.js';
 
@@ -42,7 +43,7 @@ export class OptionalChannels {
    * Resolves even if the server rejects the channel; rejects for any other error.
    * @param without - what does not work without the channel
    */
-  async open(without: string, open: () => Promise<void>): Promise<void> {
+  async open(scope: ProblemScope, without: string, open: () => Promise<void>): Promise<void> {
     const retry = new PeriodicTask({
       clock: systemClock,
       intervalMs: retryIntervalMs,
@@ -57,8 +58,9 @@ export class OptionalChannels {
         retry.stop();
       } catch (error) {
         if (!isRejection(error)) throw error;
-        const problem = `${without}: ${error.message}`;
-        if (this.problems.report(retry, problem)) this.warn(problem);
+        const rejection = toProblem(scope, error);
+        const problem = { ...rejection, cause: `${without}: ${rejection.cause}` };
+        if (this.problems.report(retry, problem)) this.warn(describeProblem(problem));
         retry.start();
       }
     };

@@ -45,7 +45,13 @@ export class Startup {
     };
     await this.waitFor(
       `the server to deliver or store the pauses on "${control ?? ''}"`,
-      isControlOptional ? this.optional.open('pauses from other instances are not received', openPauses) : openPauses(),
+      isControlOptional
+        ? this.optional.open(
+            { kind: 'stream', subject: control },
+            'pauses from other instances are not received',
+            openPauses,
+          )
+        : openPauses(),
     );
   }
 
@@ -53,7 +59,7 @@ export class Startup {
   async waitFor<Result>(what: string, step: Promise<Result>): Promise<Result> {
     const cancel = systemClock.after(slowStartStepMs, () => {
       const text = `the start is waiting for ${what}`;
-      this.problems.report(step, text);
+      this.problems.report(step, { kind: 'startup', cause: text });
       this.context.events.log.warn(text);
     });
     try {
@@ -70,7 +76,7 @@ export class Startup {
     // A service may start even if its default dead-letter subject is unusable.
     const isDefault = service !== undefined && subject === getDeadLetterSubject(service);
     if (!isDefault) await this.driver.assertKept?.(subject);
-    await this.optional.open('dead letters cannot be stored', async () => {
+    await this.optional.open({ kind: 'dead-letters', subject }, 'dead letters cannot be stored', async () => {
       if (isDefault) await this.driver.assertKept?.(subject);
       await this.driver.reserveChannel?.(subject, 'deadLetters');
     });

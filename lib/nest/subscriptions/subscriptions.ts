@@ -8,12 +8,12 @@ import { describeError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
 import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
-import type { ReportedProblem } from '../../core/instances/instance-query.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
-import { describeStall, ProblemRegistry } from '../../core/reports/problems.js';
+import { ProblemRegistry } from '../../core/reports/problems.js';
+import type { Problem } from '../../core/reports/problems.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import { formatCount } from '../../core/util/format.js';
 import { subscribeConcurrency } from '../../core/util/in-parallel.js';
@@ -29,6 +29,7 @@ import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
 import { describeInstance } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
+import { toProblemOwner } from './handler-subscription.js';
 import type { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad, ServerContext, SubscriptionState } from './handler-subscription.js';
 import { Pauses } from './pauses.js';
@@ -63,8 +64,8 @@ export class Subscriptions {
     this.driver = driver;
     this.problems = new ProblemRegistry(clock);
     this.problems.watch(() => driver.problems?.());
-    this.problems.watch(() => this.describePauses());
-    this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.findStalls().map(describeStall)));
+    this.problems.watch(() => this.listPauses());
+    this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.listStalls()));
     this.startup = new Startup(context, this.problems);
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     this.publisher = new DeadLetterPublisher(driver, publish);
@@ -109,7 +110,7 @@ export class Subscriptions {
   }
 
   /** Replies to `doctor` and the dashboard. Call it before `start()`, so that they can see what a slow start waits for. */
-  serveReports({ handlers }: CheckedHandlers, listProblems: () => readonly ReportedProblem[]): void {
+  serveReports({ handlers }: CheckedHandlers, listProblems: () => readonly Problem[]): void {
     const { options } = this.context;
     const describe = (handler: SubscribableHandler): Parameters<typeof describeInstance>[1][number] => ({
       service: handler.service,
@@ -123,6 +124,18 @@ export class Subscriptions {
       () => describeInstance(options, handlers.map(describe), listProblems()),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
     );
+  }
+
+  /** The driver knows only the subject of a problem, and a batch only its handler, so this adds the rest. */
+  listProblems(): Problem[] {
+    return this.problems.list().map((problem) => {
+      const { service, subject, handler } = problem;
+      if (subject === undefined ? handler === undefined : handler !== undefined) return problem;
+      const [owner, other] = [...this.handlers.keys()].filter(
+        (one) => (one.subject === subject || one.name === handler) && one.service === (service ?? one.service),
+      );
+      return owner === undefined || other !== undefined ? problem : { ...problem, ...toProblemOwner(owner) };
+    });
   }
 
   /** See `ServerStan.load()`. */
@@ -200,14 +213,18 @@ export class Subscriptions {
       const others = groups.filter((other) => other !== group).map((other) => new ReplayInbox(other, driver));
       return driver.findDurableProblem?.(subject, group.service, others.map(toSubscriptionIdentity));
     };
-    return this.startup.optional.open('dead letters cannot be replayed to their handlers', async () => {
-      await driver.reserveChannel?.(subject, 'replays');
-      const problem = isPodGroup(group) ? await findProblem() : undefined;
-      const isTemporary = problem !== undefined;
-      if (isTemporary) events.log.warn(`replays on "${subject}" reach this pod only while it runs: ${problem}`);
-      const inbox = new ReplayInbox({ ...group, isTemporary }, driver);
-      await this.subscribe(this.factory.createReplaySubscription(inbox));
-    });
+    return this.startup.optional.open(
+      { kind: 'dead-letters', subject },
+      'dead letters cannot be replayed to their handlers',
+      async () => {
+        await driver.reserveChannel?.(subject, 'replays');
+        const problem = isPodGroup(group) ? await findProblem() : undefined;
+        const isTemporary = problem !== undefined;
+        if (isTemporary) events.log.warn(`replays on "${subject}" reach this pod only while it runs: ${problem}`);
+        const inbox = new ReplayInbox({ ...group, isTemporary }, driver);
+        await this.subscribe(this.factory.createReplaySubscription(inbox));
+      },
+    );
   }
 
   private async subscribe(subscription: HandlerSubscription): Promise<void> {
@@ -249,23 +266,23 @@ export class Subscriptions {
     throw new InvalidOptionError('subject', expected, subject, { owner: 'ServerStan.pause()' });
   }
 
-  /** One sentence for each paused handler, and for each handler that could not resume. */
-  private describePauses(): string[] {
-    const getRemedy = (subscription: HandlerSubscription): string =>
+  /** One problem for each paused subject, and for each handler that could not resume. */
+  private listPauses(): Problem[] {
+    const toRemedy = (action: string, subscription: HandlerSubscription): Pick<Problem, 'remedy' | 'command'> =>
       this.context.options.control === undefined
-        ? 'resume() of the server'
-        : resumeCommand(subscription.subject, getServiceName(subscription.load()));
-    const paused = this.pauses.active.flatMap(({ subject, by, until }) => {
+        ? { remedy: `${action} with resume() of the server` }
+        : { remedy: action, command: resumeCommand(subscription.subject, getServiceName(subscription.load())) };
+    const paused = this.pauses.active.flatMap(({ subject, by, until }): Problem[] => {
       const subscription = this.open.find((each) => each.subject === subject);
       if (subscription === undefined) return [];
-      const ends = until === undefined ? '' : ` until ${until}`;
-      return [`"${subject}" is paused by ${by}${ends}; ${getRemedy(subscription)} ends it`];
+      const cause = `"${subject}" is paused by ${by}${until === undefined ? '' : ` until ${until}`}`;
+      return [{ kind: 'paused', subject, cause, ...toRemedy('end the pause', subscription) }];
     });
-    const notResumed = this.open.flatMap((subscription) => {
+    const notResumed = this.open.flatMap((subscription): Problem[] => {
       const { subject, resumeError } = subscription;
       if (resumeError === undefined) return [];
-      const reason = describeError(resumeError).message;
-      return [`"${subject}" is not handled after a pause: ${reason}; ${getRemedy(subscription)} tries again`];
+      const cause = `"${subject}" is not handled after a pause: ${describeError(resumeError).message}`;
+      return [{ kind: 'stream', subject, cause, ...toRemedy('try again', subscription) }];
     });
     return [...paused, ...notResumed];
   }

@@ -8,6 +8,7 @@ import { IntervalLimiter } from '../../core/limits/interval-limiter.js';
 import { Quota } from '../../core/limits/quota.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
+import { toProblemOwner } from './handler-subscription.js';
 import type { ServerContext } from './handler-subscription.js';
 
 /** Opens the waiting stream of each service that needs one, and builds its handlers' retry records and rates on it. */
@@ -71,7 +72,8 @@ export class WaitingStreams {
     if (stream === undefined || perSecond === undefined) return undefined;
     const limiter = new IntervalLimiter(stream, clock, perSecond, [handler.subject, ...key]);
     const { problems } = this;
-    return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, log: events.log });
+    const owner = toProblemOwner(handler);
+    return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, owner, log: events.log });
   }
 
   private getService({ options, name }: SubscribableHandler): string {

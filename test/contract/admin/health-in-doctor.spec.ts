@@ -42,7 +42,11 @@ contract(
       const openOutbox = brokenStore.openOutbox.bind(brokenStore);
       brokenStore.openOutbox = (...args) => Object.assign(openOutbox(...args), { round: fail, stats: fail });
       const unknown = await start('unknown', {}, succeed);
-      unknown.server.setNotStarted('a problem that no rule knows; do this about it');
+      unknown.server.setNotStarted({
+        kind: 'setup',
+        cause: 'a problem that no rule knows',
+        remedy: 'do this about it',
+      });
       const paused = await start('paused', {}, succeed);
       await paused.server.pause({ subject: paused.subject });
       const outbox = await start('outbox', {}, succeed, { store: brokenStore, outbox: true });
@@ -70,7 +74,7 @@ contract(
         [
           await start('gap', { version }, succeed, { store: new MemoryEventStore({ sweepMs: 100 }) }),
           'warning unhealthy',
-          /1 entity misses a version/,
+          /version 0 of order "a" is missing/,
         ],
         [outbox, 'warning unhealthy', /outbox cannot use its database/],
         [publishOnly, 'warning unhealthy', /outbox cannot use its database/],
@@ -95,6 +99,15 @@ contract(
           ]);
         }
       }, patiently);
+    });
+
+    it('reports the other problems of a paused subject', async () => {
+      const { service, subject, server } = await start('paused', {}, () => undefined);
+      await server.pause({ subject });
+      server.setNotStarted({ kind: 'stream', subject, cause: `"${subject}" fails: one; two` });
+      expect((await readFindings()).filter((finding) => finding.service === service)).toMatchObject([
+        { rule: 'unhealthy', finding: `"${subject}" fails: one; two`, remedy: expect.stringContaining('read the log') },
+      ]);
     });
 
     t.only('nack', 'reports events in backoff as a note, and lag counts each instance', async () => {

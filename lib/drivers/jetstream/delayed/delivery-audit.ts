@@ -79,7 +79,11 @@ export class DeliveryAudit {
     const isRepeated = this.failing.has(subject);
     this.failing.add(subject);
     if (isTransient && !isRepeated) return;
-    this.host.reconnector.report(describeDelayed(subject), toDelayedWarning(subject, error));
+    this.host.reconnector.report(
+      describeDelayed(subject),
+      { kind: 'delayed-events', subject },
+      toDelayedWarning(subject, error),
+    );
   }
 }
 

@@ -135,6 +135,7 @@ export class AckConfirmations {
     const reason = 'its acks do not reach the stream, so handled events are redelivered';
     const advice =
       'allow this user to publish to "$JS.ACK.>"; if JetStream is in another account, export and import that subject as a service';
-    this.host.reconnector.report(this, subscriptionProblem(this.subject, reason, advice));
+    const { subject } = this;
+    this.host.reconnector.report(this, { kind: 'permission', subject }, subscriptionProblem(subject, reason, advice));
   }
 }

@@ -1,6 +1,6 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
-import { describeStall, stalledForMs } from '../../../core/reports/problems.js';
+import { stalledForMs, toStallProblem } from '../../../core/reports/problems.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
@@ -42,7 +42,7 @@ export class AckPendingLimit {
     const advice =
       'shorten their delay, or raise that limit (outside of a queue group it is maxInFlight, unless the server caps it)';
     if (problems.get(this) === undefined) this.host.onWarning(subscriptionProblem(subject, cause, advice));
-    problems.report(this, describeStall({ work: `"${subject}"`, forMs, cause, advice }));
+    problems.report(this, toStallProblem({ subject }, { work: `"${subject}"`, forMs, cause, remedy: advice }));
   }
 
   clear(): void {

@@ -1,6 +1,7 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import { resumeCommand } from '../../../core/errors/shell-command.js';
+import type { Problem } from '../../../core/reports/problems.js';
 import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
@@ -78,8 +79,15 @@ export class ConsumerNotices {
     const { subject, queueGroup, durableName } = this.request;
     const service = queueGroup ?? durableName ?? this.host.clientId;
     const ends = leftMs > endlessMs ? '' : ` until ${until}`;
-    const message = `"${subject}" is paused on the server${ends}; ${resumeCommand(subject, service)} ends it`;
-    this.host.reconnector.problems.report(this, message, leftMs);
+    const problem: Problem = {
+      kind: 'paused',
+      subject,
+      service,
+      cause: `"${subject}" is paused on the server${ends}`,
+      remedy: 'end the pause',
+      command: resumeCommand(subject, service),
+    };
+    this.host.reconnector.problems.report(this, problem, leftMs);
   }
 
   clearPause(): void {

@@ -456,13 +456,17 @@ export class FollowedStream {
     }
     const reason = `the stream "${stream.config.name}" has lost its subject, and new events wait until its unacked ones have ended`;
     const advice = 'see them with "nestjs-stan retries list", and retry or dead-letter them';
-    this.host.reconnector.report(this, subscriptionProblem(this.request.subject, reason, advice));
+    this.reportProblem(reason, advice);
   }
 
   private reportNoStream(name: string): void {
     const reason = `the stream "${name}" has lost its subject, and no other stream has it, so no events arrive`;
-    const error = subscriptionProblem(this.request.subject, reason, 'add the subject to a stream');
-    this.host.reconnector.report(this, error);
+    this.reportProblem(reason, 'add the subject to a stream');
+  }
+
+  private reportProblem(reason: string, advice: string): void {
+    const { subject } = this.request;
+    this.host.reconnector.report(this, { kind: 'stream', subject }, subscriptionProblem(subject, reason, advice));
   }
 }
 

@@ -323,7 +323,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
         // The next check or reconnect reports a lasting problem.
         if (!(error instanceof JetStreamApiError) || error.isTransient) return;
         const { message, classification } = error;
-        reconnector.report(this.filter, subscriptionProblem(this.subject, message, classification.advice));
+        const problem = subscriptionProblem(this.subject, message, classification.advice);
+        reconnector.report(this.filter, { kind: 'stream', subject: this.subject }, problem);
       }
     };
     this.checking = checking().finally(() => (this.checking = undefined));

@@ -254,7 +254,12 @@ export class PullRequests {
   }
 
   private reportUnread(reason: string, advice: string | undefined): void {
-    this.host.reconnector.report(this.problemName, subscriptionProblem(this.request.subject, reason, advice));
+    const { subject } = this.request;
+    this.host.reconnector.report(
+      this.problemName,
+      { kind: 'stream', subject },
+      subscriptionProblem(subject, reason, advice),
+    );
   }
 
   private get problemName(): string {

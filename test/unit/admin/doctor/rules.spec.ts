@@ -248,14 +248,18 @@ describe('findings about a service', () => {
 
   it('include a problem of several instances once, with advice that has no command', () => {
     const instances = [3, 4].map((count) => {
-      const text = `the broker refuses ${count} events: run nestjs-stan outbox list to see why`;
-      return { clientId: `mail-${count}`, services: ['mail'], problems: [{ text }] };
+      const problem = {
+        cause: `the broker refuses ${count} events`,
+        remedy: 'find out why',
+        command: 'nestjs-stan outbox list',
+      };
+      return { clientId: `mail-${count}`, services: ['mail'], problems: [{ kind: 'outbox', ...problem }] };
     });
     expect(find([], { instances })).toMatchObject([
       {
         finding: 'the broker refuses 3 events',
-        remedy: 'run nestjs-stan outbox list to see why',
-        advice: 'read the log of "mail-3"',
+        remedy: 'find out why with nestjs-stan outbox list',
+        advice: 'find out why',
       },
     ]);
   });

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { systemClock } from '../../../../lib/core/util/clock.js';
 import { BatchRun } from '../../../../lib/core/batches/batch-run.js';
 import { BatchWrites } from '../../../../lib/core/batches/batch-writes.js';
-import { ProblemRegistry } from '../../../../lib/core/reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }));
 afterEach(() => void vi.useRealTimers());
@@ -30,9 +30,11 @@ it('keeps the slot of a write within its ack wait, although its handler has ende
 it('reports a write that hangs, and frees its slot once its event is dead-lettered on request', () => {
   const { problems, delivery, slots, release } = startWrite();
   vi.advanceTimersByTime(2_900);
-  expect(problems.list()).toEqual([]);
+  expect(problems.list().map(describeProblem)).toEqual([]);
   vi.advanceTimersByTime(100);
-  expect(problems.list()).toEqual([expect.stringContaining('"viewed" in Views.viewed has been stalled for 3 s')]);
+  expect(problems.list().map(describeProblem)).toEqual([
+    expect.stringContaining('"viewed" in Views.viewed has been stalled for 3 s'),
+  ]);
   expect(slots.hasFree()).toBe(false);
 
   delivery.isAbandoned = true;
@@ -41,7 +43,7 @@ it('reports a write that hangs, and frees its slot once its event is dead-letter
 
   slots.take([]);
   release();
-  expect(problems.list()).toEqual([]);
+  expect(problems.list().map(describeProblem)).toEqual([]);
   // The late end of the write does not free the slot of the next one.
   expect(slots.hasFree()).toBe(false);
 });

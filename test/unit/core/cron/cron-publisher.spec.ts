@@ -5,7 +5,7 @@ import { CronSchedule } from '../../../../lib/core/cron/cron-schedule.js';
 import { StoredSchedules } from '../../../../lib/core/cron/stored-schedules.js';
 import type { LastEvent, PublishAttemptDone } from '../../../../lib/core/driver/driver.js';
 import type { StanEventStore } from '../../../../lib/core/store/event-store.js';
-import { ProblemRegistry } from '../../../../lib/core/reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 
@@ -218,7 +218,7 @@ describe('CronPublisher', () => {
     service.isListForbidden = true;
     const { warnings, problems } = await service.start();
     await service.clock.advance(25_000);
-    expect([service.published, problems.list()]).toEqual([[], []]);
+    expect([service.published, problems.list().map(describeProblem)]).toEqual([[], []]);
     service.isListForbidden = false;
     await service.clock.advance(12_000);
     expect(service.published).toEqual(['01:00']);
@@ -312,11 +312,13 @@ describe('CronPublisher', () => {
     const { problems, warnings } = await service.start();
     service.beforeReadReply = () => never;
     await service.clock.advance(2.5 * minuteMs);
-    expect(problems.list()).toEqual([expect.stringMatching(/"jobs" is not published.*did not respond/)]);
+    expect(problems.list().map(describeProblem)).toEqual([
+      expect.stringMatching(/"jobs" is not published.*did not respond/),
+    ]);
     service.beforeReadReply = () => Promise.resolve();
     await service.clock.advance(12_000);
     expect(service.published).toEqual(['02:00']);
-    expect(problems.list()).toEqual([]);
+    expect(problems.list().map(describeProblem)).toEqual([]);
     expect(warnings).toHaveLength(1);
   });
 
@@ -341,7 +343,7 @@ describe('CronPublisher', () => {
     service.losesAcks = true;
     await service.clock.advance(1.5 * minuteMs);
     expect(service.published).toEqual(['01:00']);
-    expect(instances.flatMap(({ problems }) => problems.list())).toEqual([]);
+    expect(instances.flatMap(({ problems }) => problems.list().map(describeProblem))).toEqual([]);
   });
 
   it('opens at most two transactions for a locked due time, and still publishes the next one', async () => {
@@ -353,10 +355,12 @@ describe('CronPublisher', () => {
     const { problems } = await service.start({ store });
     await service.clock.advance(1.9 * minuteMs);
     expect(lockedCount).toBe(2);
-    expect(problems.list()).toEqual([expect.stringContaining('a hung instance has a transaction open')]);
+    expect(problems.list().map(describeProblem)).toEqual([
+      expect.stringContaining('a hung instance has a transaction open'),
+    ]);
     await service.clock.advance(0.5 * minuteMs);
     expect(service.published).toEqual(['02:00']);
-    expect(problems.list()).toEqual([]);
+    expect(problems.list().map(describeProblem)).toEqual([]);
   });
 
   it('reports a last event from the future until an event is emitted manually', async () => {
@@ -367,12 +371,12 @@ describe('CronPublisher', () => {
     instance.skewMs = 0;
     await service.clock.advance(2 * minuteMs);
     expect(service.published).toEqual(['30:00']);
-    expect(instance.problems.list()).toEqual([
+    expect(instance.problems.list().map(describeProblem)).toEqual([
       expect.stringContaining('2030-01-01T00:30:00.000Z, which is in the future'),
     ]);
     service.emitManually();
     await service.clock.advance(minuteMs);
     expect(service.published).toEqual(['30:00', 'other', '03:00']);
-    expect(instance.problems.list()).toEqual([]);
+    expect(instance.problems.list().map(describeProblem)).toEqual([]);
   });
 });

@@ -8,7 +8,7 @@ import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipelin
 import type { HandlerDelivery } from '../../../../lib/core/delivery/run.js';
 import type { GatedHandler } from '../../../../lib/core/exactly-once/gated-handler.js';
 import { Gates } from '../../../../lib/core/exactly-once/gates.js';
-import { ProblemRegistry } from '../../../../lib/core/reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 import { eventually, latch, quietFor } from '../../../support/wait.js';
@@ -297,18 +297,18 @@ describe('a store outage', () => {
     const fail = async () => {
       orders.store.isDown = new Error('connect ECONNREFUSED');
       await expect(orders.handle('a', 0)).rejects.toThrow('connect ECONNREFUSED');
-      expect(orders.problems.list()[0]).toMatch(
+      expect(orders.problems.list().map(describeProblem)[0]).toMatch(
         /until the event store works: .*connect ECONNREFUSED; check the database$/,
       );
       orders.store.isDown = undefined;
     };
-    expect(orders.problems.list()[0]).toBeUndefined();
+    expect(orders.problems.list().map(describeProblem)[0]).toBeUndefined();
     await fail();
     await orders.clock.advance(2_000);
-    expect(orders.problems.list()[0]).toBeUndefined();
+    expect(orders.problems.list().map(describeProblem)[0]).toBeUndefined();
     await fail();
     await orders.handle('a', 0);
-    expect(orders.problems.list()[0]).toBeUndefined();
+    expect(orders.problems.list().map(describeProblem)[0]).toBeUndefined();
   });
 });
 
@@ -319,10 +319,12 @@ describe('a read-only database', () => {
     orders.store.assertWritable = () => (isReadOnly ? Promise.reject(new StoreReadOnlyError()) : Promise.resolve());
     orders.counting.start();
     await orders.clock.advance(100);
-    expect(orders.problems.list()[0]).toMatch(/the event store works: the database of the event store is read-only/);
+    expect(orders.problems.list().map(describeProblem)[0]).toMatch(
+      /the event store works: the database of the event store is read-only/,
+    );
     isReadOnly = false;
     await orders.clock.advance(100);
-    expect(orders.problems.list()[0]).toBeUndefined();
+    expect(orders.problems.list().map(describeProblem)[0]).toBeUndefined();
   });
 });
 
@@ -331,9 +333,9 @@ it('an unresponsive store is reported, and does not block shutdown', async () =>
   orders.store.assertWritable = () => new Promise(() => undefined);
   orders.counting.start();
   await orders.clock.advance(9_000);
-  expect(orders.problems.list()[0]).toBeUndefined();
+  expect(orders.problems.list().map(describeProblem)[0]).toBeUndefined();
   await orders.clock.advance(2_000);
-  expect(orders.problems.list()[0]).toMatch(/does not respond, or handlers hold all connections/);
+  expect(orders.problems.list().map(describeProblem)[0]).toMatch(/does not respond, or handlers hold all connections/);
   await orders.counting.stop();
 });
 
@@ -379,9 +381,9 @@ it('a slow gap query is not reported as a problem', async () => {
   orders.store.gaps = () => new Promise(() => undefined);
   orders.counting.start();
   await orders.clock.advance(30_000);
-  expect(orders.problems.list()[0]).toBeUndefined();
+  expect(orders.problems.list().map(describeProblem)[0]).toBeUndefined();
   await orders.clock.advance(40_000);
-  expect(orders.problems.list()[0]).toMatch(/does not respond/);
+  expect(orders.problems.list().map(describeProblem)[0]).toMatch(/does not respond/);
   await orders.counting.stop();
 });
 

@@ -9,7 +9,7 @@ import { describe, expect, it } from 'vitest';
 import { Quota } from '../../../../lib/core/limits/quota.js';
 import { durableQueue } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
-import { ProblemRegistry } from '../../../../lib/core/reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 import { PipelineHarness } from '../../../support/pipeline-harness.js';
 
 /** A handler whose limiter allows one run a second. */
@@ -54,10 +54,10 @@ describe('a handler with rateLimit', () => {
     limiter.fault = reject(refusal);
     await handler.arrive(1);
     await handler.clock.advance(20_000);
-    expect([limiter.keys.length, problems.list()]).toEqual([1, []]);
+    expect([limiter.keys.length, problems.list().map(describeProblem)]).toEqual([1, []]);
     limiter.fault = reject({ ...(refusal as object), day: new Error('Redis is down') });
     await handler.clock.advance(35_000);
-    expect(problems.list()).toEqual([expect.stringContaining('Redis is down')]);
+    expect(problems.list().map(describeProblem)).toEqual([expect.stringContaining('Redis is down')]);
   });
 
   const allow = (points: number) => new RateLimiterMemory({ points, duration: 3_600 });
@@ -72,7 +72,7 @@ describe('a handler with rateLimit', () => {
     limiter.fault = () => wrapper.consume('provider');
     for (let sequence = 1; sequence <= 5; sequence += 1) await handler.arrive(sequence);
     await handler.clock.advance(20_000);
-    expect([started(), limiter.keys.length, problems.list()]).toEqual([[1, 2, 3], 4, []]);
+    expect([started(), limiter.keys.length, problems.list().map(describeProblem)]).toEqual([[1, 2, 3], 4, []]);
   });
 
   it('starts one event per point in order, with two requests each however long the backlog is', async () => {
@@ -157,12 +157,14 @@ describe('a handler with rateLimit', () => {
     await handler.arrive(1);
     await handler.clock.advance(20_000);
     expect(started()).toEqual([]);
-    expect(problems.list()).toEqual([expect.stringMatching(`the rate limiter "provider" fails: .*${reason}`)]);
+    expect(problems.list().map(describeProblem)).toEqual([
+      expect.stringMatching(`the rate limiter "provider" fails: .*${reason}`),
+    ]);
     expect(limiter.keys.length).toBeLessThanOrEqual(21);
     limiter.fault = undefined;
     await handler.clock.advance(6_000);
     expect(started()).toEqual([1]);
-    expect(problems.list()).toEqual([]);
+    expect(problems.list().map(describeProblem)).toEqual([]);
     expect(warnings).toHaveLength(1);
   });
 
@@ -176,7 +178,7 @@ describe('a handler with rateLimit', () => {
     await handler.clock.advance(10_000);
     expect(started()).toEqual([]);
     expect(limiter.keys).toHaveLength(1);
-    expect(problems.list()).toEqual([]);
+    expect(problems.list().map(describeProblem)).toEqual([]);
   });
 });
 

@@ -522,7 +522,7 @@ describe('the outbox monitor', () => {
     await monitor.refresh();
     expect(monitor.problems).toEqual([]);
     await clock.advance(5_000);
-    expect(monitor.problems).toEqual([expect.stringContaining('timed out')]);
+    expect(monitor.problems).toEqual([{ kind: 'outbox', cause: expect.stringContaining('timed out') }]);
     readStats = async () => ({ waiting: 0, refused: 0, later: 0, oldestMs: 0 });
     await clock.advance(5_000);
     expect(monitor.problems).toEqual([]);
@@ -545,7 +545,7 @@ describe('the outbox monitor', () => {
     monitor.stop();
     expect([problemCounts, clock.pendingCount()]).toEqual([[1, 0, 1, 0, 1, 0], 0]);
     expect(lines).toEqual([
-      'the outbox is 61 s behind, with 3 events waiting: check the broker',
+      'the outbox is 61 s behind, with 3 events waiting; check the broker',
       'the outbox has caught up',
       expect.stringContaining('the broker refuses 2 events'),
       'the outbox has no refused events left',

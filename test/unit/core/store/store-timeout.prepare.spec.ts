@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { ProblemRegistry } from '../../../../lib/core/reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 import { waitForPrepare } from '../../../../lib/core/store/store-timeout.js';
 import { FakeClock } from '../../../support/fake-clock.js';
 import { latch } from '../../../support/wait.js';
@@ -17,12 +17,15 @@ describe('waiting for the event store at the start', () => {
 
   it('is a problem until the store is ready, and is logged after ten seconds', async () => {
     const { clock, problems, warnings, prepared, waiting } = startWaiting();
-    expect([problems.list(), warnings]).toEqual([[expect.stringContaining("event store's database")], []]);
+    expect([problems.list().map(describeProblem), warnings]).toEqual([
+      [expect.stringContaining("event store's database")],
+      [],
+    ]);
     await clock.advance(10_000);
-    expect(warnings).toEqual(problems.list());
+    expect(warnings).toEqual(problems.list().map(describeProblem));
     prepared.open();
     await waiting;
-    expect([problems.list(), clock.pendingCount()]).toEqual([[], 0]);
+    expect([problems.list().map(describeProblem), clock.pendingCount()]).toEqual([[], 0]);
   });
 
   it('fails after ten minutes', async () => {

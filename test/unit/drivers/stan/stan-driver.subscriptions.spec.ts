@@ -205,7 +205,9 @@ describe('a subscribe request', () => {
     harness.subscribe({ durableName: 'd' }).catch(() => undefined);
     await harness.happened('subscribeAttemptFailed');
     await harness.subscribe({ durableName: 'other' });
-    expect(harness.driver.problems()).toEqual([expect.stringContaining('duplicate durable registration')]);
+    expect(harness.driver.problems()).toMatchObject([
+      { kind: 'stream', cause: expect.stringContaining('duplicate durable registration') },
+    ]);
   });
 
   it('fails after firstConnectTimeoutMs if it cannot be granted', async () => {

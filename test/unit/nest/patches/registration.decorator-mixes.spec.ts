@@ -222,7 +222,7 @@ describe('a handler that Nest silently ignores', () => {
     await listSubscriptions({ providers: [Stock] });
     expect(warnings).toEqual([
       'Stock.handle is not subscribed: it is marked to handle "a", but its class is a provider; ' +
-        'Nest takes handlers from controllers only',
+        'Nest takes handlers from controllers only; move it to a controller',
     ]);
   });
 

@@ -25,7 +25,9 @@ function listProblems(heldCounts: readonly number[]): string[] {
 }
 
 it('reports a full max_ack_pending while the deferred events keep being retried', () => {
-  expect(listProblems([0, maxInFlight, 3, 1, 2])).toEqual([expect.stringContaining('max_ack_pending of 100')]);
+  expect(listProblems([0, maxInFlight, 3, 1, 2])).toMatchObject([
+    { kind: 'stall', cause: expect.stringContaining('max_ack_pending of 100') },
+  ]);
 });
 
 it('leaves a full maxInFlight to the pipeline', () => {
