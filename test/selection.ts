@@ -53,7 +53,6 @@ export const slow = {
     'retries',
     'service-roles',
     'sources',
-    'vendor-versions',
     'volume',
   ]),
 };

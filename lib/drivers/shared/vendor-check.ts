@@ -2,11 +2,7 @@
 const kinds = {
   'a function': (value: unknown) => typeof value === 'function',
   'an object': (value: unknown) => typeof value === 'object' && value !== null,
-  'a string': (value: unknown) => typeof value === 'string',
   'a number': (value: unknown) => typeof value === 'number',
-  bytes: (value: unknown) => value instanceof Uint8Array,
-  'bytes or null': (value: unknown) => value === null || value instanceof Uint8Array,
-  'unset or a boolean': (value: unknown) => value === undefined || typeof value === 'boolean',
 } as const;
 
 export type MemberKind = keyof typeof kinds;
@@ -18,13 +14,10 @@ export interface WrongMember {
 }
 
 /** The first member of another package's object that does not have the type a driver relies on. */
-export function findWrongMember(
-  members: Readonly<Record<string, MemberKind | undefined>>,
-  owner: object,
-): WrongMember | undefined {
+export function findWrongMember(members: Readonly<Record<string, MemberKind>>, owner: object): WrongMember | undefined {
   for (const [name, expected] of Object.entries(members)) {
     const got: unknown = Reflect.get(owner, name);
-    if (expected !== undefined && !kinds[expected](got)) return { name, expected, got };
+    if (!kinds[expected](got)) return { name, expected, got };
   }
   return undefined;
 }

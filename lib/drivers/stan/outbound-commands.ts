@@ -1,26 +1,5 @@
 import { setImmediate } from '../../core/util/clock.js';
-import { findIncompatibility } from './vendor-internals.js';
 import type { NatsConnection } from './vendor-internals.js';
-
-/** Sends complete NATS `PUB` commands, which callers write directly into its buffer. */
-export interface OutboundCommands {
-  /** The buffer to write to; read it after each call of {@link reserve}. */
-  readonly bytes: Buffer;
-  /** Reserves `length` bytes for a command, and returns their position in `bytes`. */
-  reserve(length: number): number;
-  /** Queues the command that was written there. It is flushed at the end of this event loop iteration. */
-  send(): void;
-  /** Flushes now if enough commands are queued to justify a socket write. */
-  flushIfLarge(): void;
-}
-
-/**
- * Sends commands in batches if the NATS client's internals allow it. Otherwise each command is parsed again for the
- * client's public `publish()`.
- */
-export function createOutboundCommands(nats: NatsConnection): OutboundCommands {
-  return findIncompatibility('send', nats) === undefined ? new CommandBatches(nats) : new CommandsByPublish(nats);
-}
 
 /** A full batch is flushed immediately. */
 const batchBytes = 65_536;
@@ -37,7 +16,8 @@ const noBytes = Buffer.alloc(0);
  * Before authentication, batches go into the client's queue, since the server closes a connection that sends earlier.
  * Source: nats 1.4.12 lib/nats.js (sendCommand, flushPending, closeStream).
  */
-export class CommandBatches implements OutboundCommands {
+export class OutboundCommands {
+  /** The buffer into which callers write complete `PUB` commands; read it after each call of {@link reserve}. */
   bytes: Buffer = noBytes;
   private length = 0;
   private commandCount = 0;
@@ -62,6 +42,7 @@ export class CommandBatches implements OutboundCommands {
     };
   }
 
+  /** Reserves `length` bytes for a command, and returns their position in `bytes`. */
   reserve(length: number): number {
     if (this.length + length > this.bytes.length) this.ensureCapacity(length);
     if (this.length === 0) this.begin();
@@ -69,12 +50,14 @@ export class CommandBatches implements OutboundCommands {
     return this.length;
   }
 
+  /** Queues the command that was written there. It is flushed at the end of this event loop iteration. */
   send(): void {
     this.length += this.reservedLength;
     this.commandCount += 1;
     if (this.length >= batchBytes) this.flush();
   }
 
+  /** Flushes now if enough commands are queued to justify a socket write. */
   flushIfLarge(): void {
     if (this.commandCount >= minEarlyFlushCommands) this.flush();
   }
@@ -112,34 +95,5 @@ export class CommandBatches implements OutboundCommands {
     stream.write(bytes.subarray(0, length));
     // The socket still uses the buffer if it could not send everything. A very large buffer is not kept either.
     if (stream.writableLength > 0 || bytes.length > batchBytes) this.bytes = noBytes;
-  }
-}
-
-const lineEndLength = 2;
-
-class CommandsByPublish implements OutboundCommands {
-  bytes: Buffer = noBytes;
-
-  constructor(private readonly nats: NatsConnection) {}
-
-  reserve(length: number): number {
-    this.bytes = Buffer.allocUnsafe(length);
-    return 0;
-  }
-
-  /** Parses `PUB <subject> [reply] <size>`, a line end, the payload and a line end. */
-  send(): void {
-    const command = this.bytes;
-    const lineEnd = command.indexOf('\r\n');
-    const [, subject = '', ...rest] = command.toString('utf8', 0, lineEnd).split(' ');
-    const payload = command.subarray(lineEnd + lineEndLength, command.length - lineEndLength);
-    const reply = rest.length > 1 ? rest[0] : undefined;
-    if (reply === undefined) this.nats.publish(subject, payload);
-    else this.nats.publish(subject, payload, reply);
-  }
-
-  /** The client flushes at the end of the event loop iteration. */
-  flushIfLarge(): void {
-    return undefined;
   }
 }

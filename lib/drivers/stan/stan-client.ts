@@ -4,10 +4,10 @@ import type { SubscriptionOptions } from 'node-nats-streaming';
 import type { DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
+import { createSignedLogin } from '../shared/signed-login.js';
 import { createTlsOptions } from '../shared/tls-options.js';
-import { signLogins } from './sign-login.js';
 import { limitFirstAttempts } from './transport-attempts.js';
-import { assertNewClient, findIncompatibility } from './vendor-internals.js';
+import { assertCompatible } from './vendor-internals.js';
 import type { NatsConnection, SelectedServer, StanClient } from './vendor-internals.js';
 
 /** The vendor's `connect()`, with options that its typings leave out. */
@@ -27,9 +27,9 @@ export function createStanClient(
   // `StanClient` has the members that the vendor's typings leave out.
   const client = vendorConnect(clusterId, clientId, options) as StanClient;
   try {
-    assertNewClient(client);
-    patchServerSelection(client, options);
-    signLogins(client);
+    assertCompatible(client);
+    patchServerSelection(client.nc);
+    signLogins(client.nc);
     limitFirstAttempts(client.nc);
   } catch (error) {
     client.on('error', () => undefined);
@@ -52,6 +52,7 @@ export function disablePingTimer(client: StanClient): void {
     set: (timer: NodeJS.Timeout) => clearTimeout(timer),
   });
 }
+/* eslint-enable no-restricted-globals */
 
 /** The client drops a pending publish after this time; the publish ledger times out earlier. */
 const vendorAckTimeoutMs = 120_000;
@@ -105,16 +106,8 @@ function serverList(servers: readonly string[], attempt: number): VendorOptions 
  * Fixes how the NATS client parses server URLs: it does not decode user, password and token, truncates a password at a
  * colon, and resolves an IPv6 address with its brackets. Call it right after creating the client. It also covers
  * servers that the client tries later, including those that a cluster announces.
- * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a URL needs the fix and the client cannot be
- * patched
  */
-export function patchServerSelection({ nc: nats }: Pick<StanClient, 'nc'>, options: VendorOptions): void {
-  if (nats === undefined) return;
-  const incompatibility = findIncompatibility('selectServer', nats);
-  if (incompatibility !== undefined) {
-    if ([options.url ?? [], options.servers ?? []].flat().some(isMisreadByVendor)) throw incompatibility;
-    return;
-  }
+export function patchServerSelection(nats: NatsConnection): void {
   const select = nats.selectServer;
   nats.selectServer = () => {
     const server = select.call(nats);
@@ -138,10 +131,29 @@ function apply(client: NatsConnection, { url }: SelectedServer): void {
   if (hostname.startsWith('[')) client.url = { href, protocol, port, hostname: hostname.slice(1, -1) };
 }
 
-/** True for a URL that the client reads wrongly; see {@link patchServerSelection}. The driver has only complete URLs. */
-function isMisreadByVendor(server: string): boolean {
-  const { username, password, hostname } = new URL(server);
-  return hostname.startsWith('[') || username.includes('%') || password.includes('%');
+/**
+ * Signs the server's nonce before the client authenticates. The client would read the credentials file, or call the
+ * user's functions, in a socket listener, where an exception crashes the process. Here an error closes the connection,
+ * and the client retries.
+ */
+function signLogins(nats: NatsConnection): void {
+  const { options } = nats;
+  const signLogin = createSignedLogin(options);
+  if (signLogin === undefined) return;
+  const checkMismatch = nats.checkNkeyMismatch;
+  nats.checkNkeyMismatch = () => {
+    const nonce = nats.info?.nonce;
+    if (nonce === undefined) return false;
+    try {
+      const { signature, jwt } = signLogin(nonce);
+      Object.assign(options, { userCreds: undefined, nonceSigner: () => signature, userJWT: jwt });
+    } catch (error) {
+      nats.emit('error', error);
+      nats.closeStream();
+      return true;
+    }
+    return checkMismatch.call(nats);
+  };
 }
 
 /** Sets the vendor's subscription options from a validated request. */
@@ -166,5 +178,3 @@ function setStart(vendor: SubscriptionOptions, startAt: StartAt): SubscriptionOp
   if ('time' in startAt) return vendor.setStartTime(startAt.time);
   return vendor.setStartAtTimeDelta(Math.round(startAt.agoMs));
 }
-
-/* eslint-enable no-restricted-globals */

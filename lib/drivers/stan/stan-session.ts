@@ -18,15 +18,13 @@ import { StanInboundMessages } from './inbound-messages.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { PingMonitor, createUnknownClientError, TransportMonitor } from './liveness.js';
 import type { PingTarget, PingMonitorListener } from './liveness.js';
-import { createOutboundCommands } from './outbound-commands.js';
-import type { OutboundCommands } from './outbound-commands.js';
+import { OutboundCommands } from './outbound-commands.js';
 import { classifyStanError } from './server-errors.js';
 import { SessionPublishes } from './session-publishes.js';
 import { createStanClient, disablePingTimer, toClientOptions, toSubscriptionOptions } from './stan-client.js';
 import type { VendorConnect } from './stan-client.js';
 import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mapping.js';
 import { watchReconnects } from './transport-attempts.js';
-import { assertConnectedClient, findAckIncompatibility, findIncompatibility } from './vendor-internals.js';
 import type { StanClient, StanSubscriptionObject } from './vendor-internals.js';
 
 /** Nothing is reported after `onLost` or after a call of `close()`. */
@@ -286,13 +284,8 @@ export class StanSession {
 
   private listenWhileOpening(client: StanClient, finish: (error: StanError | undefined) => void): void {
     client.on('connect', () => {
-      try {
-        assertConnectedClient(client);
-        this.serverIdSeen = client.nc?.info?.server_id;
-        finish(undefined);
-      } catch (error) {
-        finish(this.toCreateError(error));
-      }
+      this.serverIdSeen = client.nc?.info?.server_id;
+      finish(undefined);
     });
     client.on('error', (error) => {
       finish(toConnectError(error, this.options, client.nc?.info?.jetstream));
@@ -359,35 +352,23 @@ export class StanSession {
     });
   }
 
-  /** Installs this driver's encoder and parser. Warns if the client's internals do not allow that. */
+  /** Installs this driver's encoder and parser. */
   private installFastPaths(): void {
     const { client } = this;
     const nats = client?.nc;
     if (client === undefined || nats === undefined) return;
-    const commands = createOutboundCommands(nats);
+    const commands = new OutboundCommands(nats);
     this.commands = commands;
-    this.publishes = new SessionPublishes({
+    const publishes = new SessionPublishes({
       client,
       commands,
       clientId: this.options.clientId,
       onUnknownClient: (error) => this.fail(error, true),
     });
+    this.publishes = publishes;
     // Node may read many times in one event loop iteration. Holding acks until its end would leave the server idle.
-    if (findIncompatibility('receive', nats) === undefined)
-      this.inbound = new StanInboundMessages(nats, () => commands.flushIfLarge());
-    this.receiveAcks(client, this.publishes);
-    for (const patch of ['send', 'receive', 'selectServer'] as const) {
-      const incompatibility = findIncompatibility(patch, nats);
-      if (incompatibility !== undefined) this.warn(incompatibility);
-    }
-  }
-
-  private receiveAcks(client: StanClient, publishes: SessionPublishes): void {
-    const incompatibility = findAckIncompatibility(client);
-    if (incompatibility !== undefined) this.warn(incompatibility);
-    const { ackSubscription } = client;
-    if (typeof ackSubscription !== 'number') return;
-    this.inbound?.receive(ackSubscription, (bytes, from, to) => publishes.receiveAck(bytes, from, to));
+    this.inbound = new StanInboundMessages(nats, () => commands.flushIfLarge());
+    this.inbound.receive(client.ackSubscription, (bytes, from, to) => publishes.receiveAck(bytes, from, to));
   }
 
   /** `undefined` if the connect response has no ping subject, because the server does not support pings. */

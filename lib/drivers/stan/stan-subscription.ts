@@ -22,7 +22,6 @@ import type { OutboundCommands } from './outbound-commands.js';
 import { classifyStanError } from './server-errors.js';
 import { getErrorText, toErrorOptions, toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
-import { findSubscriptionIncompatibility } from './vendor-internals.js';
 import type { StanSubscriptionObject } from './vendor-internals.js';
 
 /** A subscription that outlives sessions: it resubscribes in each new one. */
@@ -208,12 +207,6 @@ export class StanSubscription implements DriverSubscription {
         reject(reason instanceof StanClosedError ? new StanClosedError('subscribe') : reason);
       });
       native.on('ready', () => {
-        const problem = findSubscriptionIncompatibility(native);
-        if (problem !== undefined) {
-          attachment.end();
-          reject(problem);
-          return;
-        }
         this.lastSession = session;
         attachment.confirm();
         resolve();

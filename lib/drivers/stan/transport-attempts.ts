@@ -5,8 +5,7 @@ import type { NatsConnection } from './vendor-internals.js';
  * retries without any delay until it has connected once, if its connections are accepted and then closed.
  * Source: nats 1.4.12 lib/nats.js (scheduleReconnect).
  */
-export function limitFirstAttempts(nats: NatsConnection | undefined): void {
-  if (nats?.options === undefined) return;
+export function limitFirstAttempts(nats: NatsConnection): void {
   const { options } = nats;
   const { maxReconnectAttempts } = options;
   Object.assign(options, { maxReconnectAttempts: 1 });
@@ -18,8 +17,8 @@ export function limitFirstAttempts(nats: NatsConnection | undefined): void {
  * Source: nats 1.4.12 lib/nats.js (setupHandlers).
  */
 export function watchReconnects(nats: NatsConnection | undefined, onFailed: (error: unknown) => void): void {
-  const setupHandlers = nats?.setupHandlers;
-  if (nats === undefined || setupHandlers === undefined) return;
+  if (nats === undefined) return;
+  const { setupHandlers } = nats;
   nats.setupHandlers = () => {
     setupHandlers.call(nats);
     const { stream } = nats;

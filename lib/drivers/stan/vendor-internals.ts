@@ -9,11 +9,8 @@ import type { LoginOptions } from '../shared/signed-login.js';
 import { installedVersion } from '../../core/errors/installed-version.js';
 
 /**
- * Everything that this driver uses of node-nats-streaming and nats beyond their typings. The tables below give the type
- * that each member must have.
- *
- * node-nats-streaming is pinned, but its dependency `nats` is not. If a required member is missing, the driver does not
- * connect. For members that only improve speed, it falls back to the vendor's own methods.
+ * Everything that this driver uses of node-nats-streaming and nats beyond their typings. Neither package gets new
+ * versions in the supported range: node-nats-streaming is pinned, and allows only nats 1.x.
  * Source: node-nats-streaming 0.3.2 lib/stan.js, nats 1.4.12 lib/nats.js.
  */
 export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
@@ -32,7 +29,7 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   /** The subject of its requests for a subscription. */
   readonly subRequests?: string | null;
   /** The NATS subscription for the acks of all publishes. */
-  readonly ackSubscription?: number | null;
+  readonly ackSubscription: number;
   /** Removes and returns the open publish with this guid; called for each ack that the client has parsed. */
   removeAck: (this: StanClient, guid: string) => VendorPendingPublish | undefined;
   /** Ends the client at once: clears its ping timer, fails open publishes with `error`, and closes the connection. */
@@ -88,7 +85,7 @@ export interface NatsConnection extends EventEmitter {
   /** Ends the connection to this server; the client then tries the next one. */
   closeStream: () => void;
   /** Adds the client's listeners to a new socket. Only used to report why a reconnect fails. */
-  setupHandlers?: (this: NatsConnection) => void;
+  setupHandlers: (this: NatsConnection) => void;
   /** True from the loss of an established connection until the next one is established. */
   readonly reconnecting?: boolean;
   readonly options: LoginOptions & {
@@ -123,151 +120,50 @@ export interface SelectedServer {
   readonly url: URL;
 }
 
-interface MemberGroup<T> {
-  readonly of: 'Stan' | 'Subscription' | 'Client';
-  readonly members: { readonly [Name in keyof T]?: MemberKind };
-}
+const stanMembers = {
+  nc: 'an object',
+  removeAck: 'a function',
+  closeWithError: 'a function',
+  processMsg: 'a function',
+} as const satisfies Partial<Record<keyof StanClient, MemberKind>>;
 
-const anObject = 'an object';
-const aFunction = 'a function';
+const natsMembers = {
+  options: 'an object',
+  currentServer: 'an object',
+  pstate: 'a number',
+  processInbound: 'a function',
+  sendCommand: 'a function',
+  flushPending: 'a function',
+  selectServer: 'a function',
+  createConnection: 'a function',
+  checkNkeyMismatch: 'a function',
+  closeStream: 'a function',
+  setupHandlers: 'a function',
+} as const satisfies Partial<Record<keyof NatsConnection, MemberKind>>;
 
-/** Required in a new client. */
-const newClient: MemberGroup<StanClient> = {
-  of: 'Stan',
-  members: {
-    nc: anObject,
-    removeAck: aFunction,
-    closeWithError: aFunction,
-    processMsg: aFunction,
-  },
-};
-
-/** Required in a client that has connected. */
-const connectedClient: MemberGroup<StanClient> = {
-  of: 'Stan',
-  members: { pubPrefix: 'a string', ackSubject: 'a string', connId: 'bytes' },
-};
-
-/** Required if the server supports pings, as all do since 0.10. */
-const pingingClient: MemberGroup<StanClient> = { of: 'Stan', members: { pingBytes: 'bytes', pingTimer: anObject } };
-
-const confirmedSubscription: MemberGroup<StanSubscriptionObject> = {
-  of: 'Subscription',
-  members: { ackInbox: 'a string' },
-};
-
-const connectedNats: MemberGroup<NatsConnection> = {
-  of: 'Client',
-  members: { info: anObject, closed: 'unset or a boolean' },
-};
-
-const fallbacks = {
-  receive: {
-    group: {
-      of: 'Client',
-      members: {
-        processInbound: aFunction,
-        pstate: 'a number',
-        inbound: 'bytes or null',
-        stream: anObject,
-        options: anObject,
-      },
-    },
-    consequence: 'events are parsed by the package itself, which is slower',
-  },
-  send: {
-    group: {
-      of: 'Client',
-      members: {
-        sendCommand: aFunction,
-        flushPending: aFunction,
-        stream: anObject,
-        infoReceived: 'unset or a boolean',
-      },
-    },
-    consequence: 'events and acks are sent by the publish() of the package, which is slower',
-  },
-  selectServer: {
-    group: {
-      of: 'Client',
-      members: {
-        selectServer: aFunction,
-        createConnection: aFunction,
-        currentServer: anObject,
-        url: anObject,
-        options: anObject,
-      },
-    },
-    consequence:
-      'server URLs are read by the package itself, which does not decode credentials or resolve IPv6 addresses',
-  },
-  signLogin: {
-    group: {
-      of: 'Client',
-      members: { checkNkeyMismatch: aFunction, closeStream: aFunction, options: anObject },
-    },
-    consequence: 'without it an unreadable credentials file would end the process',
-  },
-} as const satisfies Record<string, { readonly group: MemberGroup<NatsConnection>; readonly consequence: string }>;
-
-/** Required for reading the acks of publishes from the stream. */
-const ackedClient: MemberGroup<StanClient> = { of: 'Stan', members: { ackSubscription: 'a number' } };
-
-/** The features for which the driver patches the vendor's client, if its internals allow it. */
-export type VendorPatch = keyof typeof fallbacks;
-
-/** @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a new client cannot be used */
-export function assertNewClient(client: StanClient): void {
-  throwIfAny(findMismatch(newClient, client));
-}
-
-/** @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY) if a client that has connected cannot be used */
-export function assertConnectedClient(client: StanClient): void {
-  const { nc } = client;
-  throwIfAny(findMismatch(connectedClient, client));
-  if (client.pingRequests !== undefined) throwIfAny(findMismatch(pingingClient, client));
-  if (nc !== undefined) throwIfAny(findMismatch(connectedNats, nc));
-}
-
-/** Why a confirmed subscription cannot send acks; `undefined` if it can. */
-export function findSubscriptionIncompatibility(
-  subscription: StanSubscriptionObject,
-): IncompatibleDependencyError | undefined {
-  return findMismatch(confirmedSubscription, subscription);
-}
-
-/** Why the patch cannot be applied; `undefined` if it can. */
-export function findIncompatibility(patch: VendorPatch, nats: NatsConnection): IncompatibleDependencyError | undefined {
-  const { group, consequence } = fallbacks[patch];
-  return findMismatch<NatsConnection>(group, nats, consequence);
-}
-
-/** Why the driver cannot parse publish acks itself; `undefined` if it can. */
-export function findAckIncompatibility(client: StanClient): IncompatibleDependencyError | undefined {
-  return findMismatch(ackedClient, client, 'acks of publishes are parsed by the package itself, which is slower');
-}
-
-function throwIfAny(problem: IncompatibleDependencyError | undefined): void {
-  if (problem !== undefined) throw problem;
-}
-
-function findMismatch<T extends object>(
-  { of, members }: MemberGroup<T>,
-  owner: T,
-  fallback?: string,
-): IncompatibleDependencyError | undefined {
-  const wrong = findWrongMember(members, owner);
-  if (wrong === undefined) return undefined;
-  const { name, expected, got } = wrong;
-  const details = { ...describePackage(of), member: `${of}.${name}`, expected };
-  return new IncompatibleDependencyError(details, { got, ...(fallback !== undefined && { fallback }) });
-}
-
-function describePackage(
-  owner: MemberGroup<unknown>['of'],
-): Pick<IncompatibleDependencyError, 'dependency' | 'version' | 'testedVersion'> {
+/**
+ * Checks a new client, in case an app has overridden the version of either package.
+ * @throws IncompatibleDependencyError (STAN_INCOMPATIBLE_DEPENDENCY)
+ */
+export function assertCompatible(client: StanClient): asserts client is StanClient & { readonly nc: NatsConnection } {
   const streaming = 'node-nats-streaming';
-  if (owner === 'Client')
-    return { dependency: 'nats', version: installedVersion('nats', [streaming]), testedVersion: '1.4.12' };
-  return { dependency: streaming, version: installedVersion(streaming), testedVersion: '0.3.2' };
+  const packages = [
+    { dependency: streaming, testedVersion: '0.3.2', via: [], of: 'Stan', wrong: findWrongMember(stanMembers, client) },
+    {
+      dependency: 'nats',
+      testedVersion: '1.4.12',
+      via: [streaming],
+      of: 'Client',
+      wrong: findWrongMember(natsMembers, client.nc ?? {}),
+    },
+  ];
+  for (const { dependency, testedVersion, via, of, wrong } of packages) {
+    if (wrong === undefined) continue;
+    const { name, expected, got } = wrong;
+    const version = installedVersion(dependency, via);
+    throw new IncompatibleDependencyError(
+      { dependency, version, testedVersion, member: `${of}.${name}`, expected },
+      { got },
+    );
+  }
 }

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 
 import { describe, expect, it } from 'vitest';
 
-import { createOutboundCommands } from '../../../../lib/drivers/stan/outbound-commands.js';
+import { OutboundCommands } from '../../../../lib/drivers/stan/outbound-commands.js';
 import type { NatsConnection } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { nextTurn } from '../../../support/wait.js';
 
@@ -39,7 +39,7 @@ class Client extends EventEmitter {
 }
 
 function sending(client = new Client()) {
-  const commands = createOutboundCommands(client as unknown as NatsConnection);
+  const commands = new OutboundCommands(client as unknown as NatsConnection);
   const send = (text: string): void => {
     const at = commands.reserve(text.length);
     commands.bytes.write(text, at, 'latin1');
@@ -159,7 +159,7 @@ describe('commands sent in one turn of the event loop', () => {
 describe('the command buffer', () => {
   function measured() {
     const client = new Client();
-    const commands = createOutboundCommands(client as unknown as NatsConnection);
+    const commands = new OutboundCommands(client as unknown as NatsConnection);
     const send = (length: number): void => {
       const at = commands.reserve(length);
       commands.bytes.fill('x', at, at + length);
@@ -209,32 +209,5 @@ describe('the command buffer', () => {
     expect(commands.bytes).toHaveLength(65_536);
     await nextTurn();
     expect(client.written).toHaveLength(3);
-  });
-});
-
-describe('commands for an unsupported client version', () => {
-  function publishing() {
-    const published: unknown[][] = [];
-    const client = { publish: (...parameters: unknown[]) => published.push(parameters) };
-    const commands = createOutboundCommands(client as unknown as NatsConnection);
-    const send = (text: string): void => {
-      const length = Buffer.byteLength(text);
-      const at = commands.reserve(length);
-      commands.bytes.write(text, at);
-      commands.send();
-    };
-    return { published, send };
-  }
-
-  it('go through its publish(), with subject, payload and optional reply subject', () => {
-    const { published, send } = publishing();
-    send('PUB ticket:créé 7\r\nhe\r\nllo\r\n');
-    send('PUB ticket:created inbox.1 2\r\nhi\r\n');
-    send('PUB empty 0\r\n\r\n');
-    expect(published).toEqual([
-      ['ticket:créé', Buffer.from('he\r\nllo')],
-      ['ticket:created', Buffer.from('hi'), 'inbox.1'],
-      ['empty', Buffer.alloc(0)],
-    ]);
   });
 });

@@ -58,6 +58,9 @@ export class ScriptedNats extends EventEmitter {
   sendCommand(): void {}
   flushPending(): void {}
   createConnection(): void {}
+  checkNkeyMismatch(): void {}
+  closeStream(): void {}
+  setupHandlers(): void {}
   selectServer(): object {
     return this.currentServer;
   }

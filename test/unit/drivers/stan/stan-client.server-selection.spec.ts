@@ -35,7 +35,7 @@ class Client {
 
 function reading(servers: string[], options?: ConstructorParameters<typeof Client>[1]): Client {
   const client = new Client(servers, options);
-  patchServerSelection({ nc: client as unknown as NatsConnection }, {});
+  patchServerSelection(client as unknown as NatsConnection);
   return client;
 }
 
@@ -71,29 +71,5 @@ describe('a server URL', () => {
     client.selectServer();
     expect(client.url).toMatchObject({ hostname: 'fe80::2', port: '4333' });
     expect(client.connections).toBe(0);
-  });
-});
-
-describe('a NATS client of another version, which parses URLs itself', () => {
-  const unknown = { nc: {} as NatsConnection };
-
-  it.each(['nats://host:4222', 'nats://user:password@host', 'nats://token@host'])('is trusted with %s', (url) => {
-    expect(() => patchServerSelection(unknown, { url })).not.toThrow();
-    expect(() => patchServerSelection(unknown, { servers: [url, url] })).not.toThrow();
-  });
-
-  it.each(['nats://[::1]:4222', 'nats://us%40er:password@host', 'nats://user:p%3Ass@host'])(
-    'is rejected if it would misparse %s',
-    (url) => {
-      const error = { code: 'STAN_INCOMPATIBLE_DEPENDENCY', member: 'Client.selectServer' };
-      const refused = expect.objectContaining(error) as Error;
-      expect(() => patchServerSelection(unknown, { url })).toThrow(refused);
-      expect(() => patchServerSelection(unknown, { servers: ['nats://host:4222', url] })).toThrow(refused);
-    },
-  );
-
-  it('is not checked if there is no client or no URL', () => {
-    expect(() => patchServerSelection({ nc: undefined }, { url: 'nats://[::1]:4222' })).not.toThrow();
-    expect(() => patchServerSelection(unknown, {})).not.toThrow();
   });
 });

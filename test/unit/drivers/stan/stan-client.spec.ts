@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 
-import { IncompatibleDependencyError } from '../../../../lib/core/errors/options.js';
 import { createStanClient, disablePingTimer } from '../../../../lib/drivers/stan/stan-client.js';
 import type { StanClient } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { ScriptedClient } from './scripted-client.js';
@@ -19,10 +18,14 @@ describe("the vendor's client", () => {
     expect(client.closeCount).toBe(0);
   });
 
-  it('is rejected and closed if it lacks an internal that the driver requires', () => {
-    const client = new ScriptedClient();
-    Object.assign(client, { removeAck: undefined });
-    expect(() => createStanClient('test-cluster', 'orders', {}, () => client)).toThrow(IncompatibleDependencyError);
+  it.each([
+    [{ removeAck: undefined }, /^node-nats-streaming 0\.3\.2: Stan\.removeAck must be a function.*install \S+ 0\.3\.2/],
+    [{ nc: {} }, /^nats 1\.4\.\d+: Client\.options must be an object, got undefined; install nats 1\.4\.12/],
+  ])('is rejected and closed if it lacks an internal, with the version to install: %j', (change, message) => {
+    const client = Object.assign(new ScriptedClient(), change);
+    expect(() => createStanClient('test-cluster', 'orders', {}, () => client)).toThrow(
+      expect.objectContaining({ code: 'STAN_INCOMPATIBLE_DEPENDENCY', message: expect.stringMatching(message) }),
+    );
     expect(client.closeCount).toBe(1);
     // It may still fail to connect, and an unhandled error event would end the process.
     expect(client.emit('error', new Error('Could not connect'))).toBe(true);

@@ -8,7 +8,6 @@ import {
   SessionLostError,
   StanClosedError,
 } from '../../../../lib/core/errors/connection.js';
-import { IncompatibleDependencyError } from '../../../../lib/core/errors/options.js';
 import type { StanClient } from '../../../../lib/drivers/stan/vendor-internals.js';
 import { nextTurn } from '../../../support/wait.js';
 import { FakeClock } from '../../../support/fake-clock.js';
@@ -96,15 +95,6 @@ describe('a session that is being opened', () => {
     expect(harness.session.outbound()).toBeUndefined();
   });
 
-  it('names the required internal that a connected client lacks', async () => {
-    const harness = new SessionHarness();
-    harness.client.pubPrefix = undefined;
-    const failed = harness.open().catch((reason: unknown) => reason);
-    harness.client.emit('connect');
-    expect(await failed).toBeInstanceOf(IncompatibleDependencyError);
-    expect(await failed).toMatchObject({ member: 'Stan.pubPrefix' });
-  });
-
   it('records whether a NATS server has sent INFO, and its payload limit', async () => {
     const harness = new SessionHarness();
     harness.nats.info = null;
@@ -114,26 +104,6 @@ describe('a session that is being opened', () => {
     expect([harness.session.receivedServerInfo(), harness.session.maxPayloadBytes()]).toEqual([true, 1_000]);
     harness.client.emit('connect');
     await opening;
-  });
-
-  it('warns about a missing fast path, and still works', async () => {
-    const harness = new SessionHarness();
-    harness.client.ackSubscription = undefined;
-    Object.assign(harness.nats, { sendCommand: undefined, processInbound: undefined, selectServer: undefined });
-    const opening = harness.open();
-    harness.client.emit('connect');
-    await opening;
-    const members = harness.reported.map(({ error }) => (error as IncompatibleDependencyError).member);
-    const native = harness.session.subscribe(plainRequest, 'first', () => true);
-    expect(native).toBe(harness.client.subscriptions[0]);
-    harness.session.stopReceiving(harness.client.subscriptions[0]!.inboxSub);
-    expect(members.sort()).toEqual([
-      'Client.processInbound',
-      'Client.selectServer',
-      'Client.sendCommand',
-      'Stan.ackSubscription',
-    ]);
-    expect(harness.session.isReady()).toBe(true);
   });
 });
 

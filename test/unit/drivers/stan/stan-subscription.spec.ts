@@ -9,7 +9,6 @@ import {
   SubscribeFailedError,
   SubscribeTimeoutError,
 } from '../../../../lib/core/errors/connection.js';
-import { IncompatibleDependencyError } from '../../../../lib/core/errors/options.js';
 import { StanSubscription } from '../../../../lib/drivers/stan/stan-subscription.js';
 import { nextTurn } from '../../../support/wait.js';
 import { plainRequest, SessionHarness } from './scripted-client.js';
@@ -211,19 +210,6 @@ describe('a subscribe request', () => {
     expect(await failed).toMatchObject({ cause });
     expect(((await failed) as Error).message).toContain('300 ms');
     expect(harness.first.reported).toEqual([{ what: 'lost', error: await failed }]);
-  });
-
-  it('that is confirmed without an ack inbox fails, and names the missing internal', async () => {
-    const harness = await Harness.connected();
-    const { session, client, nats } = { ...harness.first, nats: harness.first.nats };
-    const failed = captureFailure(harness.subscription.attach(session));
-    const [native] = client.subscriptions;
-    native!.ackInbox = undefined;
-    native!.emit('ready');
-    expect(await failed).toBeInstanceOf(IncompatibleDependencyError);
-    expect(harness.subscription.isAttachedTo(session)).toBe(false);
-    nats.receive(native!.inboxSub, event(1, 'a'));
-    expect(harness.messages).toEqual([]);
   });
 
   it('fails when its session ends: as closed if the driver was closed, and with the reason otherwise', async () => {
