@@ -2,7 +2,6 @@ import { EventEmitter } from 'node:events';
 import { types } from 'node:util';
 
 import { tryInspect } from '../delivery/classify-failure.js';
-import { findInstances, hasPlainPrototype } from './plain-data.js';
 
 /**
  * Finds the class instances that a failed write has changed, such as an entity that now believes it is saved. A handler may
@@ -97,4 +96,37 @@ function readProperties(value: unknown): unknown[] {
   if (value instanceof EventEmitter) return [];
   if (types.isMap(value) || types.isSet(value)) return [...value.values()];
   return Reflect.ownKeys(value).map((key): unknown => Object.getOwnPropertyDescriptor(value, key)?.value);
+}
+
+/**
+ * The parts of a value that are not plain data: class instances, proxies, functions and objects with accessors. They may hold
+ * hidden state, as an ORM entity that believes it is saved. Dates, bytes, maps and sets are plain data.
+ */
+export function findInstances(root: unknown): object[] {
+  const instances: object[] = [];
+  // A set visits what is added during the loop, and each value once, so cycles and depth are no problem.
+  const values = new Set([root]);
+  for (const value of values) {
+    if (typeof value === 'function') instances.push(value);
+    if (typeof value !== 'object' || value === null || types.isDate(value) || ArrayBuffer.isView(value)) continue;
+    if (types.isProxy(value) || !hasPlainPrototype(value)) {
+      instances.push(value);
+      continue;
+    }
+    if (types.isMap(value) || types.isSet(value)) values.add([...value]);
+    for (const key of Reflect.ownKeys(value)) {
+      const descriptor = Object.getOwnPropertyDescriptor(value, key) ?? {};
+      if (!('value' in descriptor)) instances.push(value);
+      else if (typeof descriptor.value === 'object' || typeof descriptor.value === 'function')
+        values.add(descriptor.value);
+    }
+  }
+  return instances;
+}
+
+/** By the length of the prototype chain, since Jest runs tests in a realm with its own `Object` and `Array`. */
+function hasPlainPrototype(value: object): boolean {
+  let depth = 0;
+  for (let link = Reflect.getPrototypeOf(value); link !== null; link = Reflect.getPrototypeOf(link)) depth += 1;
+  return depth <= (Array.isArray(value) || types.isMap(value) || types.isSet(value) ? 2 : 1);
 }

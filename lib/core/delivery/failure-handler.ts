@@ -1,5 +1,8 @@
+import { createDeadLetter } from '../dead-letters/dead-letter.js';
+import type { DeadLetterInfo } from '../dead-letters/dead-letter.js';
+import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
-import { UndecodablePayloadError } from '../errors/delivery.js';
+import { DeadLetterFailedError, UndecodablePayloadError } from '../errors/delivery.js';
 import { describeError, isError } from '../errors/describe.js';
 import { InvalidPayloadError } from '../errors/publish.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
@@ -7,11 +10,16 @@ import { isSharedGroup, isOneAtATimeMember } from '../options/shared-group.js';
 import { shortenMessage } from '../util/format.js';
 import { classifyFailure } from './classify-failure.js';
 import type { Thrown } from './classify-failure.js';
-import type { AfterFailure, DeliveryPipelineSetup, HandlerErrorEvent } from './delivery-event.js';
+import type {
+  AfterFailure,
+  DeliveryEvent,
+  DeliveryPipelineSetup,
+  DeliverySkippedEvent,
+  HandlerErrorEvent,
+} from './delivery-event.js';
 import { getMessageAttributes } from './delivery-event.js';
 import { FailurePolicy } from './failure-policy.js';
 import type { FailureDecision } from './failure-policy.js';
-import { moveToDeadLetters } from './move-to-dead-letters.js';
 import { OutageDetector } from './outage-detector.js';
 import type { FailureTally } from './outage-detector.js';
 import type { Run } from './run.js';
@@ -303,3 +311,33 @@ const afterDecision: Readonly<Record<FailureDecision['action'], AfterFailure>> =
   giveUp: 'givenUp',
   leave: 'redelivery',
 };
+
+/**
+ * Stores an event on the dead-letter subject, removes it from its source, and reports the outcome. Resolves with false
+ * if it could not be stored, in which case the event stays at its source. Rejects only if `remove` does.
+ */
+async function moveToDeadLetters(
+  { storeDeadLetter, emit }: Pick<DeliveryPipelineSetup, 'storeDeadLetter' | 'emit'>,
+  { message, deadLetterSubject, attributes, info, remove }: GivenUpEvent,
+): Promise<boolean> {
+  try {
+    await storeDeadLetter(deadLetterSubject, createDeadLetter(message, info));
+  } catch (cause) {
+    const error = new DeadLetterFailedError(message.subject, message.sequence, deadLetterSubject, { cause });
+    emit({ type: 'deadLetterFailed', ...attributes, error });
+    return false;
+  }
+  await remove();
+  const { deliveries, error } = info;
+  emit({ type: 'deadLettered', ...attributes, deadLetterSubject, deliveries, error } satisfies DeliveryEvent);
+  return true;
+}
+
+interface GivenUpEvent {
+  readonly message: Omit<DriverMessage, 'ack'>;
+  readonly deadLetterSubject: string;
+  readonly attributes: Pick<DeliverySkippedEvent, 'subject' | 'sequence' | 'handler' | 'traceId'>;
+  readonly info: DeadLetterInfo;
+  /** Acks the event, or deletes it from the event store. */
+  readonly remove: () => void | Promise<void>;
+}

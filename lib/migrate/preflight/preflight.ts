@@ -5,9 +5,9 @@ import type { ChannelState } from '../endpoints/channel-state.js';
 import { hasCopyLimits } from '../endpoints/copied-stream.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import { MigrationError } from '../endpoints/migration.error.js';
-import type { Account } from './account.js';
+import { bytesInStream } from '../endpoints/stream-size.js';
+import type { Account, Usage } from './account.js';
 import { getUsage } from './account.js';
-import { maxBytesProblems } from './max-bytes.js';
 import { permissionProblems } from './permissions.js';
 import type { ConsumerScope, PreflightFailure, Step } from './permissions.js';
 
@@ -170,3 +170,35 @@ async function countConsumers(
     if ((await unlessMissing(jetStream.api.consumerInfo(stream, consumer))) === undefined) count += 1;
   return count;
 }
+
+/**
+ * Checks that the account allows new streams with this `max_bytes`, and that their channels fit.
+ * @param copies - how many times the account counts each reservation
+ */
+function maxBytesProblems(
+  { limits, reserved_storage: reserved = 0 }: Usage,
+  channels: readonly ChannelState[],
+  maxBytes: number | undefined,
+  copies: number,
+): string[] {
+  const [largest = 0] = channels
+    .map(({ channel }) => bytesInStream(channel.bytes, channel.msgs))
+    .sort((one, other) => other - one);
+  const advice = `set --max-bytes to hold the largest channel (${inMegabytes(largest)}) plus the events published until the migration ends`;
+  if (maxBytes === undefined)
+    return limits.max_bytes_required ? [`the account requires max_bytes for each stream: ${advice}`] : [];
+  if (maxBytes < largest) return [`--max-bytes is too small: ${advice}`];
+  const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes = -1 } = limits;
+  if (maxStreamBytes > 0 && maxBytes > maxStreamBytes)
+    return [`the account allows ${maxStreamBytes} bytes for a stream: use --max-bytes ${maxStreamBytes}`];
+  // Some servers report an unlimited stream as -1 in an unsigned field, which is a huge number.
+  const left = maxStorage - (Number.isSafeInteger(reserved) ? reserved : 0);
+  const wanted = maxBytes * channels.length * copies;
+  if (maxStorage < 0 || wanted <= left) return [];
+  return [
+    `the new streams reserve ${inMegabytes(wanted)} with --max-bytes, and the account has ${inMegabytes(left)} left: use a smaller --max-bytes, or raise max_file of the account`,
+  ];
+}
+
+/** In the format of `--max-bytes`. */
+const inMegabytes = (bytes: number): string => `${Math.ceil(bytes / 1_024 ** 2)}MB`;

@@ -1,5 +1,6 @@
 import pLimit from 'p-limit';
 
+import { attemptLimitMs } from '../../core/cron/cron-publisher.js';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
 import type { Driver } from '../../core/driver/driver.js';
@@ -9,6 +10,7 @@ import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
 import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
 import type { StanPause } from '../../core/instances/pauses.js';
+import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
@@ -35,7 +37,6 @@ import type { HandlerLoad, ServerContext, SubscriptionState } from './handler-su
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
 import { Startup } from './startup.js';
-import { checkStream } from './stream-checks.js';
 
 /** A server's subscriptions to one driver, from `listen()` to `close()`: it subscribes, pauses and drains them. */
 export class Subscriptions {
@@ -333,4 +334,26 @@ export interface SubscriptionInfo extends HandlerLoad, HandlerTiming {
   readonly state: SubscriptionState;
   /** Who paused it, and until when. `undefined` for a pause on the server, which `problems()` describes. */
   readonly pause: StanPause | undefined;
+}
+
+/**
+ * Rejects a stream whose limits would silently break a handler's `backoffMs` or schedule.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+async function checkStream(driver: Driver, { name, subject, options, cron }: SubscribableHandler): Promise<void> {
+  const { backoffMs } = options;
+  if (driver.readLimits === undefined || (backoffMs === undefined && cron === undefined)) return;
+  const { stream, retention, maxAgeMs, duplicateWindowMs } = await driver.readLimits(subject);
+  const maxAge = { name: `max_age of the stream "${stream}"`, ms: maxAgeMs, effect: 'a waiting event is deleted' };
+  if (backoffMs !== undefined) assertBackoffWithin(backoffMs, maxAge, name);
+  if (cron === undefined) return;
+  let problem: string | undefined;
+  if (retention !== 'limits')
+    problem = `with retention "limits", to keep the last run ("${stream}" has "${retention}")`;
+  else if (duplicateWindowMs < attemptLimitMs)
+    problem =
+      `with a duplicate window of at least ${attemptLimitMs} ms, to drop the copies of other instances ` +
+      `("${stream}" has ${duplicateWindowMs} ms)`;
+  if (problem !== undefined)
+    throw new InvalidOptionError('subject', `a subject in a stream ${problem}`, subject, { owner: name });
 }

@@ -11,10 +11,10 @@ import { startPositions } from '../../protocol/messages.js';
 import type { SubscriptionRequest } from '../../protocol/messages.js';
 import { Refusal, stanErrorTexts } from '../../protocol/stan-error-texts.js';
 import { newInbox } from '../../base/strings.js';
+import type { MessageLog } from '../../store/store.js';
 import type { Channel } from '../state/channel.js';
 import type { ChannelRegistry } from '../state/channel-registry.js';
 import type { ClientRegistry } from '../state/client-registry.js';
-import { lastSentAtStart } from '../state/start-position.js';
 import { createDurableKey } from '../state/subscription.js';
 import type { Subscription, SubscriptionSettings } from '../state/subscription.js';
 import type { Acknowledging } from './acknowledging.js';
@@ -202,4 +202,43 @@ function wakeGroup(channel: Channel, request: SubscriptionRequest): Subscription
 
 function toSettings({ clientId, inbox, maxInFlight, ackWaitSecs }: SubscriptionRequest): SubscriptionSettings {
   return { clientId, inbox, ackInbox: newInbox(), maxInFlight, ackWaitSecs };
+}
+
+type SequencedLog = Pick<MessageLog, 'firstSequence' | 'lastSequence' | 'timestampOf'>;
+
+/** The sequence after which a new subscription begins. */
+function lastSentAtStart(
+  log: SequencedLog,
+  request: Pick<SubscriptionRequest, 'startPosition' | 'startSequence' | 'startTimeDeltaNs'>,
+  clock: Clock,
+): number {
+  const { firstSequence, lastSequence } = log;
+  switch (request.startPosition) {
+    case startPositions.lastReceived:
+      return Math.max(lastSequence - 1, 0);
+    case startPositions.timeDelta:
+      return Math.max(sequenceAtOrAfter(log, clock.nowNs() - request.startTimeDeltaNs) - 1, 0);
+    case startPositions.sequence:
+      if (request.startSequence < firstSequence) return firstSequence - 1;
+      if (request.startSequence > lastSequence) return lastSequence;
+      return Math.max(request.startSequence - 1, 0);
+    case startPositions.first:
+      return Math.max(firstSequence - 1, 0);
+    default:
+      return lastSequence;
+  }
+}
+
+/** The first message that is not older than `timestampNs`; one past the last if all are; 0 for an unused log. */
+function sequenceAtOrAfter(log: SequencedLog, timestampNs: bigint): number {
+  if (log.firstSequence === 0) return 0;
+  let low = log.firstSequence;
+  let high = log.lastSequence + 1;
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2);
+    const found = log.timestampOf(middle);
+    if (found !== undefined && found >= timestampNs) high = middle;
+    else low = middle + 1;
+  }
+  return low;
 }

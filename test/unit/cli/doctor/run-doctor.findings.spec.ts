@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { printFindings } from '../../../../lib/cli/doctor/print-findings.js';
+import { printFindings } from '../../../../lib/cli/doctor/run-doctor.js';
 import type { Finding } from '../../../../lib/admin/index.js';
 import { testIo } from '../../../support/test-io.js';
 

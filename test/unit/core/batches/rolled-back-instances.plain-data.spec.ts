@@ -1,6 +1,6 @@
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import { findInstances } from '../../../../lib/core/batches/plain-data.js';
+import { findInstances } from '../../../../lib/core/batches/rolled-back-instances.js';
 
 class Entity {
   id = 1;
