@@ -8,7 +8,7 @@ export { ServerStan } from './nest/server-stan.js';
 export { StanBatch, type StanBatchWrite } from './nest/stan-batch.js';
 export type { StanBatchOptions } from './core/options/batch.js';
 export { StanContext, StanTransaction } from './nest/stan-context.js';
-export { StanRequestContext } from './nest/requests/request-context.js';
+export { StanRequestContext } from './nest/requests/stan-request-context.js';
 export { StanEventPattern, STAN_TRANSPORT } from './nest/stan-event-pattern.js';
 export { StanParked } from './nest/stan-parked.js';
 export type { StanParkedQuery } from './nest/stan-parked.js';
@@ -81,6 +81,16 @@ export type {
   PayloadOf,
   SubjectOf,
 } from './nest/event-contract.js';
+export { defineRequests, RequestContract } from './nest/request-contract.js';
+export type {
+  ReplyOf,
+  RequestHandlerDecorator,
+  RequestHandlerOptions,
+  SendArguments,
+  SentBy,
+} from './nest/request-contract.js';
+export type { StanRequestContract } from './core/options/request-contracts.js';
+export type { RequestDefinition } from './core/payload/request-rules.js';
 
 // Options
 export { broadcast, type BroadcastOptions } from './core/options/broadcast.js';
@@ -269,5 +279,12 @@ export {
   type PublishFailureDetails,
   type PublishTimeoutFacts,
 } from './core/errors/publish.js';
-export { NoReplyError, NoRespondersError, ServiceError, type ServiceErrorDetails } from './core/errors/requests.js';
+export {
+  InvalidReplyError,
+  InvalidRequestError,
+  NoReplyError,
+  NoRespondersError,
+  ServiceError,
+  type ServiceErrorDetails,
+} from './core/errors/requests.js';
 export { StanError, type StanErrorCode } from './core/errors/base.js';

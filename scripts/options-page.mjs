@@ -37,6 +37,7 @@ const otherSections = {
   StanBatch: { StanBatchOptions: '' },
   '@StanCron': { StanCronOptions: '' },
   'defineEvents()': { ContractOptions: '' },
+  'defineRequests()': { RequestHandlerOptions: '' },
   'server.pause()': { PauseOptions: '' },
   StanHealthIndicator: { StanHealthOptions: '', HealthLagOptions: 'lag.' },
   StanMetrics: { StanMetricsOptions: '' },

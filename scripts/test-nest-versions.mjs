@@ -10,8 +10,7 @@ const packages = ['common', 'core', 'microservices', 'platform-express'].map((na
 const tests = [
   'test/unit/nest/patches',
   'test/unit/nest/metadata',
-  'test/contract/requests/replies.spec.ts',
-  'test/contract/requests/failures.spec.ts',
+  ...['contracts', 'failures', 'replies'].map((name) => `test/contract/requests/${name}.spec.ts`),
 ];
 const projects = ['--project', 'unit', '--project', 'contract'];
 

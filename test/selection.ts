@@ -49,7 +49,7 @@ export const slow = {
     'pause',
     'recurring-events',
     'rejected-events',
-    'requests/{failures,replies}',
+    'requests/{contracts,failures,replies}',
     'retries',
     'service-roles',
     'sources',
@@ -66,7 +66,7 @@ const brokerIndependent = specs('contract', [
   'interceptors',
   'observe/opentelemetry-metrics',
   'other-transports',
-  'requests/failures',
+  'requests/{contracts,failures}',
 ]);
 
 /** Left out of the gate, by project. The weekly workflow runs them with `bash .ci/run --full`. */

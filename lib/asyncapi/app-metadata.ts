@@ -1,14 +1,18 @@
 import type { INestApplicationContext } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { ContractRules } from '../core/payload/contract-rules.js';
+import { mergeRequestContracts } from '../core/payload/request-rules.js';
+import type { RequestRules } from '../core/payload/request-rules.js';
 import { serviceDefaults } from '../core/options/service.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { clientContractToken, contractKey } from '../nest/event-contract.js';
 import type { ClientContract, EventContract } from '../nest/event-contract.js';
-import { getDeclarations, getNestPatterns } from '../nest/metadata/handler-metadata.js';
+import { getDeclarations, getNestPatterns, requestRulesKey } from '../nest/metadata/handler-metadata.js';
+import type { NestPatterns } from '../nest/metadata/handler-metadata.js';
 import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
 import { namedServiceToken } from '../nest/module/named-service.js';
 import type { NamedService } from '../nest/module/named-service.js';
+import { getDefaultQueue } from '../nest/requests/request-handlers.js';
 
 export interface HandlerInfo {
   readonly subject: string;
@@ -23,10 +27,20 @@ export interface ClientInfo {
   readonly contract: ContractRules;
 }
 
+/** A request with a contract, which a handler receives or a client sends. */
+export interface RequestInfo {
+  readonly action: 'send' | 'receive';
+  /** `Class.method` of the handler, or the name of the client. */
+  readonly name: string;
+  readonly queueGroup?: string;
+  readonly rules: RequestRules;
+}
+
 /** Read from decorators and module metadata, without running the app. */
 export interface AppMetadata {
   readonly handlers: readonly HandlerInfo[];
   readonly clients: readonly ClientInfo[];
+  readonly requests: readonly RequestInfo[];
   /** Clients whose options come from a factory that has not run, so that a contract in its result is unknown. */
   readonly unreadClients: number;
 }
@@ -35,19 +49,25 @@ export interface AppMetadata {
 export function readAppMetadata(app: INestApplicationContext, defaults: StanSubscriptionOptions): AppMetadata {
   const handlers: HandlerInfo[] = [];
   const clients: ClientInfo[] = [];
+  const requests: RequestInfo[] = [];
   let unreadClients = 0;
   const modules = [...getModules(app).values()];
   const server = getHandlerDefaults(modules, defaults);
   for (const module of modules) {
-    for (const { metatype } of module.controllers.values())
-      if (typeof metatype === 'function') handlers.push(...findHandlers(metatype as ControllerClass, server));
+    const methods = [...module.controllers.values()].flatMap(({ metatype }) =>
+      typeof metatype === 'function' ? findHandlers(metatype as ControllerClass) : [],
+    );
+    for (const [name, nest] of methods)
+      if (nest.isMessageHandler) requests.push(...describeRequestMethod(nest, name, server));
+      else handlers.push(...describeEventMethod(nest, name, server));
     const provider = module.providers.get(clientContractToken);
-    const provided: unknown = provider?.instance ?? undefined;
+    const provided = (provider?.instance ?? undefined) as ClientContract | undefined;
     if (provider !== undefined && provided === undefined) unreadClients += 1;
-    const client = toClientInfo(provided as ClientContract | undefined);
+    const client = toClientInfo(provided);
     if (client !== undefined) clients.push(client);
+    requests.push(...listSentRequests(provided?.name ?? 'default', provided?.requests));
   }
-  return { handlers, clients, unreadClients };
+  return { handlers, clients, requests, unreadClients };
 }
 
 /** If an app has several services, a handler cannot be attributed to one of them. */
@@ -80,15 +100,21 @@ function toClientInfo(provided: ClientContract | undefined): ClientInfo | undefi
   return definition === undefined ? undefined : { name: provided?.name ?? 'default', contract: definition };
 }
 
-function findHandlers(controller: ControllerClass, server: HandlerDefaults): HandlerInfo[] {
+export function listSentRequests(name: string, contracts: ClientContract['requests']): RequestInfo[] {
+  return [...mergeRequestContracts(contracts).values()].map((rules) => ({ action: 'send', name, rules }));
+}
+
+/** The methods that have patterns, by `Class.method`. */
+function findHandlers(controller: ControllerClass): [name: string, nest: NestPatterns][] {
   restoreReplacedMethods(controller.prototype as object);
   const seen = new Set<string>();
-  const found: HandlerInfo[] = [];
+  const found: [string, NestPatterns][] = [];
   for (let prototype = controller.prototype as object | null; prototype !== null; prototype = getParent(prototype)) {
     for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
       if (typeof value !== 'function' || seen.has(name)) continue;
       seen.add(name);
-      found.push(...describeMethod(value as object, `${controller.name}.${name}`, server));
+      const nest = getNestPatterns(value as object);
+      if (nest !== undefined) found.push([`${controller.name}.${name}`, nest]);
     }
   }
   return found;
@@ -98,9 +124,14 @@ function getParent(prototype: object): object | null {
   return Object.getPrototypeOf(prototype) as object | null;
 }
 
-function describeMethod(method: object, handler: string, server: HandlerDefaults): HandlerInfo[] {
-  const nest = getNestPatterns(method);
-  if (nest === undefined || nest.isMessageHandler) return [];
+/** A plain `@MessagePattern` is left out, since it may belong to another transport. */
+function describeRequestMethod({ extras }: NestPatterns, name: string, server: HandlerDefaults): RequestInfo[] {
+  const rules = extras[requestRulesKey] as RequestRules | undefined;
+  const queueGroup = (extras['queue'] as string | undefined) ?? getDefaultQueue(server);
+  return rules === undefined ? [] : [{ action: 'receive', name, queueGroup, rules }];
+}
+
+function describeEventMethod(nest: NestPatterns, handler: string, server: HandlerDefaults): HandlerInfo[] {
   const declared = getDeclarations(nest.extras)?.patterns ?? [];
   const rest = nest.patterns
     .filter((pattern) => !declared.some((one) => one.pattern === pattern))

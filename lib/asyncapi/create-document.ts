@@ -1,19 +1,21 @@
 import type { INestApplicationContext } from '@nestjs/common';
 import { isClass, isStandardSchema } from '../core/payload/checkers.js';
 import type { ContractRules } from '../core/payload/contract-rules.js';
-import type { PayloadVersion } from '../core/payload/schemas.js';
+import type { RequestPart, RequestRules } from '../core/payload/request-rules.js';
+import type { PayloadSchema } from '../core/payload/schemas.js';
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
 import { isPattern } from '../core/options/subject-patterns.js';
+import type { StanRequestContract } from '../core/options/request-contracts.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
-import { readAppMetadata } from './app-metadata.js';
-import type { AppMetadata } from './app-metadata.js';
+import { listSentRequests, readAppMetadata } from './app-metadata.js';
+import type { AppMetadata, RequestInfo } from './app-metadata.js';
 import { loadClassSchemas } from './class-schemas.js';
 import { embed, pointerTo, toJsonSchema, withVersion } from './json-schema.js';
 import type { ClassSchemas, Definitions, JsonSchema } from './json-schema.js';
 
 /**
  * Generates an AsyncAPI 3.0.0 document for an app, with a `receive` operation for each handler and `send` operations
- * for each client's contract. The app need not run: `preview: true` is enough. The output is deterministic.
+ * for each client's contracts. The operation of a request has a `reply`. The app need not run: `preview: true` is enough. The output is deterministic.
  * @throws AsyncApiError (STAN_ASYNCAPI_FAILED): rejects with it if a payload cannot be converted to JSON Schema
  * @publicApi
  */
@@ -35,7 +37,7 @@ export interface AsyncApiOptions {
     Record<string, { readonly host: string; readonly protocol: string; readonly description?: string }>
   >;
   /** Contracts of clients that no `StanModule` registers, by the client's name. */
-  readonly clients?: Readonly<Record<string, { readonly definition: unknown }>>;
+  readonly clients?: Readonly<Record<string, { readonly definition: unknown } | StanRequestContract>>;
   /** The server's defaults for its handlers (`ServerStan`'s option `subscription`), for their queue group. */
   readonly defaults?: StanSubscriptionOptions;
 }
@@ -69,6 +71,8 @@ export interface AsyncApiOperation {
   readonly action: 'send' | 'receive';
   readonly channel: { readonly $ref: string };
   readonly messages: readonly { readonly $ref: string }[];
+  /** Only for a request. */
+  readonly reply?: Pick<AsyncApiOperation, 'channel' | 'messages'>;
   readonly bindings?: { readonly nats: { readonly queue: string } };
   readonly title?: string;
 }
@@ -100,22 +104,25 @@ export async function describeApp(
   const writer = new DocumentWriter(hasClasses(metadata) ? await loadClassSchemas() : undefined);
   for (const handler of metadata.handlers) writer.addHandler(handler);
   for (const client of metadata.clients) writer.addClient(client);
+  for (const request of metadata.requests) writer.addRequest(request);
   return { document: writer.write(options), open: writer.open, unreadClients: metadata.unreadClients };
 }
 
-function withClients(metadata: AppMetadata, clients: NonNullable<AsyncApiOptions['clients']>): AppMetadata {
-  const more = Object.entries(clients).map(([name, { definition }]) => ({
-    name,
-    contract: definition as ContractRules,
-  }));
-  return { ...metadata, clients: [...metadata.clients, ...more] };
+function withClients(metadata: AppMetadata, more: NonNullable<AsyncApiOptions['clients']>): AppMetadata {
+  const [clients, requests] = [[...metadata.clients], [...metadata.requests]];
+  for (const [name, contract] of Object.entries(more))
+    if ('definition' in contract) clients.push({ name, contract: contract.definition as ContractRules });
+    else requests.push(...listSentRequests(name, contract));
+  return { ...metadata, clients, requests };
 }
 
-function hasClasses({ handlers, clients }: AppMetadata): boolean {
-  return [...handlers, ...clients]
+function hasClasses({ handlers, clients, requests }: AppMetadata): boolean {
+  const ofEvents = [...handlers, ...clients]
     .flatMap(({ contract }) => contract ?? [])
     .flatMap((contract) => contract.subjects.flatMap((subject) => contract.getVersions(subject)))
-    .some(({ schema }) => isClass(schema) && !isStandardSchema(schema));
+    .map(({ schema }) => schema);
+  const ofRequests = requests.flatMap(({ rules: { schemas } }) => [schemas.request, schemas.reply]);
+  return [...ofEvents, ...ofRequests].some((schema) => isClass(schema) && !isStandardSchema(schema));
 }
 
 /** Collects channels, operations, messages and schemas. */
@@ -126,6 +133,8 @@ class DocumentWriter {
   private readonly operations = new Map<string, AsyncApiOperation>();
   private readonly messages = new Map<string, AsyncApiMessage>();
   private readonly schemas: Definitions = new Map();
+  /** The channel of all replies. */
+  private inboxId: string | undefined;
 
   constructor(private readonly classes: ClassSchemas | undefined) {}
 
@@ -158,6 +167,20 @@ class DocumentWriter {
     }
   }
 
+  addRequest({ action, name, queueGroup, rules }: RequestInfo): void {
+    const { subject } = rules;
+    const channel = this.getChannelId(subject);
+    const inbox = (this.inboxId ??= this.addChannel('inbox', inboxAddress));
+    this.addOperation(`${action}.${name}.${toId(subject)}`, {
+      action,
+      channel: this.channelRef(subject),
+      messages: [this.addRequestMessage(channel, rules, 'request')],
+      reply: { channel: { $ref: `#/channels/${inbox}` }, messages: [this.addRequestMessage(inbox, rules, 'reply')] },
+      ...(action === 'receive' && { title: name }),
+      ...(queueGroup !== undefined && { bindings: { nats: { queue: queueGroup } } }),
+    });
+  }
+
   write({ info, servers }: AsyncApiOptions): AsyncApiDocument {
     const channels = [...this.channels].map(([id, { messages, ...address }]) => {
       const refs = [...messages].map(([key, name]) => [key, { $ref: `#/components/messages/${name}` }] as const);
@@ -180,29 +203,42 @@ class DocumentWriter {
       contract === undefined || contract.getVersions(subject).length === 1
         ? schema
         : withVersion(schema, contract.versionField, number);
-    const name = this.addSchema(subject, `${id}.v${number}`, version, finish);
-    const messageName = name.message;
-    this.messages.set(messageName, {
+    return this.addToChannel(id, subject, this.addSchema(subject, `${id}.v${number}`, version?.schema, finish), number);
+  }
+
+  private addRequestMessage(channel: string, { subject, schemas }: RequestRules, part: RequestPart): { $ref: string } {
+    const wanted = `${this.getChannelId(subject)}.${part}`;
+    return this.addToChannel(channel, subject, this.addSchema(subject, wanted, schemas[part], undefined, part), 1);
+  }
+
+  private addToChannel(
+    channel: string,
+    subject: string,
+    { message, payload }: NamedPayload,
+    version: number,
+  ): { $ref: string } {
+    this.messages.set(message, {
       name: subject,
       contentType: 'application/json',
-      payload: name.payload,
-      'x-schema-version': number,
+      payload,
+      'x-schema-version': version,
     });
-    this.channels.get(id)?.messages.set(messageName, messageName);
-    return { $ref: `#/channels/${id}/messages/${messageName}` };
+    this.channels.get(channel)?.messages.set(message, message);
+    return { $ref: `#/channels/${channel}/messages/${message}` };
   }
 
   /** Two contracts may define one subject differently, so each gets its own message. */
   private addSchema(
     subject: string,
     wanted: string,
-    version: PayloadVersion | undefined,
-    finish: (schema: JsonSchema) => JsonSchema,
-  ): { message: string; payload: AsyncApiMessage['payload'] } {
+    source: PayloadSchema | undefined,
+    finish = (schema: JsonSchema): JsonSchema => schema,
+    what = 'payload',
+  ): NamedPayload {
     const definitions: Definitions = new Map();
-    const described = version === undefined ? undefined : toJsonSchema(version.schema, `"${subject}"`, this.classes);
+    const described = source === undefined ? undefined : toJsonSchema(source, `"${subject}"`, this.classes);
     if (described === undefined) {
-      if (version !== undefined) this.open.push({ subject, reason: 'its payload has only a compile-time type' });
+      if (source !== undefined) this.open.push({ subject, reason: `its ${what} has only a compile-time type` });
       return { message: `${wanted}.open`, payload: {} };
     }
     const schema = finish(described);
@@ -243,10 +279,14 @@ class DocumentWriter {
     if (known !== undefined) return known;
     if (/[{}]/.test(subject)) throw new AsyncApiError(`"${subject}" has a brace, which AsyncAPI reads as a parameter`);
     const address = toAddress(subject);
-    const wanted = toId(address.address.replaceAll(/[{}]/g, ''));
+    const id = this.addChannel(toId(address.address.replaceAll(/[{}]/g, '')), address);
+    this.channelIds.set(subject, id);
+    return id;
+  }
+
+  private addChannel(wanted: string, address: Address): string {
     let id = wanted;
     for (let next = 2; this.channels.has(id); next += 1) id = `${wanted}.${next}`;
-    this.channelIds.set(subject, id);
     this.channels.set(id, { ...address, messages: new Map() });
     return id;
   }
@@ -256,6 +296,16 @@ interface Address {
   readonly address: string;
   readonly parameters?: Readonly<Record<string, object>>;
 }
+
+interface NamedPayload {
+  readonly message: string;
+  readonly payload: AsyncApiMessage['payload'];
+}
+
+const inboxAddress: Address = {
+  address: '{inbox}',
+  parameters: { inbox: { description: 'The reply subject of the request.' } },
+};
 
 /** A wildcard is a parameter: `orders.{token2}.created`. */
 function toAddress(subject: string): Address {

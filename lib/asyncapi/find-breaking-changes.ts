@@ -7,13 +7,13 @@ import type { JsonSchema } from './json-schema.js';
 
 /**
  * Finds the changes between two documents that break other services. For `receive`, messages that were accepted must
- * still be accepted. For `send`, messages must still match the older document. Titles, descriptions and key order are
- * ignored. A changed keyword that cannot be compared is reported as breaking.
+ * still be accepted. For `send`, messages must still match the older document. The `reply` of a request travels the
+ * other way, so the other rule applies to it. Titles, descriptions and key order are ignored. A changed keyword that cannot be compared is reported as breaking.
  * @throws AsyncApiError (STAN_ASYNCAPI_FAILED) if a document is not valid AsyncAPI 3.0.0 or has a dangling reference
  * @publicApi
  */
 export function findBreakingChanges(older: AsyncApiDocument, newer: AsyncApiDocument): BreakingChange[] {
-  return [...compareReceived(older, newer), ...compareSent(older, newer)];
+  return flows.flatMap((flow) => compare(older, newer, flow));
 }
 
 /**
@@ -23,6 +23,8 @@ export function findBreakingChanges(older: AsyncApiDocument, newer: AsyncApiDocu
 export interface BreakingChange {
   readonly subject: string;
   readonly action: 'send' | 'receive';
+  /** Set if the change is in the reply of a request; `action` is that of the request. */
+  readonly isReply?: true;
   /** The name of the affected message. */
   readonly message?: string;
   /** Where in the payload, such as `items.price`; empty for the payload itself. */
@@ -32,41 +34,48 @@ export interface BreakingChange {
   readonly isNotice: boolean;
 }
 
-function compareReceived(older: AsyncApiDocument, newer: AsyncApiDocument): BreakingChange[] {
-  const now = messagesBySubject(newer, 'receive');
-  return [...messagesBySubject(older, 'receive')].flatMap(([subject, messages]): BreakingChange[] => {
-    const accepted = now.get(subject);
-    const base = { subject, action: 'receive', path: '' } as const;
-    if (accepted === undefined) return [{ ...base, reason: 'is no longer received', isNotice: true }];
-    return messages.flatMap(({ name, schema, version }) => {
-      const problems = accepted.map((one) =>
-        checkInclusion({ schema, document: older }, { schema: one.schema, document: newer }).filter(
-          ({ path }) => !isVersionField(path, version, { schema: one.schema, document: newer }),
-        ),
-      );
-      const [first] = problems;
-      if (first === undefined || problems.some(({ length }) => length === 0)) return [];
-      return first.map((problem) => ({ ...base, ...problem, message: name, isNotice: false }));
-    });
-  });
+/** The messages of one kind of operation. */
+interface Flow {
+  readonly action: AsyncApiOperation['action'];
+  readonly kind: 'event' | 'request' | 'reply';
+  /** Whether the app receives these messages. */
+  readonly isIncoming: boolean;
+  /** What it means if the newer document lacks a subject. */
+  readonly ifGone?: Pick<BreakingChange, 'reason' | 'isNotice'>;
 }
 
-function compareSent(older: AsyncApiDocument, newer: AsyncApiDocument): BreakingChange[] {
-  const now = messagesBySubject(newer, 'send');
-  return [...messagesBySubject(older, 'send')].flatMap(([subject, known]): BreakingChange[] => {
-    const base = { subject, action: 'send', path: '' } as const;
-    const sent = now.get(subject);
-    if (sent === undefined) return [{ ...base, reason: 'is no longer sent', isNotice: false }];
-    return sent.flatMap(({ name, schema }) => {
-      const problems = known.map((one) =>
-        // The event carries its version, so consumers can distinguish a new version from the others.
-        checkInclusion({ schema, document: newer }, { schema: one.schema, document: older }).filter(
-          ({ path }) => !isVersionField(path, one.version, { schema: one.schema, document: older }),
-        ),
-      );
+const flows: readonly Flow[] = [
+  { action: 'receive', kind: 'event', isIncoming: true, ifGone: { reason: 'is no longer received', isNotice: true } },
+  { action: 'send', kind: 'event', isIncoming: false, ifGone: { reason: 'is no longer sent', isNotice: false } },
+  {
+    action: 'receive',
+    kind: 'request',
+    isIncoming: true,
+    ifGone: { reason: 'no longer gets a reply', isNotice: false },
+  },
+  { action: 'receive', kind: 'reply', isIncoming: false },
+  { action: 'send', kind: 'request', isIncoming: false, ifGone: { reason: 'is no longer requested', isNotice: true } },
+  { action: 'send', kind: 'reply', isIncoming: true },
+];
+
+function compare(older: AsyncApiDocument, newer: AsyncApiDocument, flow: Flow): BreakingChange[] {
+  const { action, kind, isIncoming, ifGone } = flow;
+  const now = messagesBySubject(newer, flow);
+  return [...messagesBySubject(older, flow)].flatMap(([subject, before]): BreakingChange[] => {
+    const base = { subject, action, path: '', ...(kind === 'reply' && ({ isReply: true } as const)) };
+    const after = now.get(subject);
+    if (after === undefined) return ifGone === undefined ? [] : [{ ...base, ...ifGone }];
+    // Each message that may be sent must match one that is accepted.
+    const [sent, accepted] = isIncoming ? [before, after] : [after, before];
+    return sent.flatMap((message) => {
+      const problems = accepted.map((other) => {
+        // An event carries its version, so consumers can distinguish a new version from the others.
+        const { version } = isIncoming ? message : other;
+        return checkInclusion(message, other).filter(({ path }) => !isVersionField(path, version, other));
+      });
       const [first] = problems;
       if (first === undefined || problems.some(({ length }) => length === 0)) return [];
-      return first.map((problem) => ({ ...base, ...problem, message: name, isNotice: false }));
+      return first.map((problem) => ({ ...base, ...problem, message: message.name, isNotice: false }));
     });
   });
 }
@@ -81,21 +90,18 @@ function isVersionField(path: string, version: unknown, { schema, document }: Sc
   return version !== undefined && described.includes(`${JSON.stringify(path)}:${JSON.stringify({ const: version })}`);
 }
 
-interface NamedSchema {
+interface NamedSchema extends SchemaInDocument {
   readonly name: string;
-  readonly schema: JsonSchema;
   /** Which version of the event it is, if the document says so. */
   readonly version: unknown;
 }
 
 /** Follows references wherever AsyncAPI 3 allows them, since hand-written documents use all of its forms. */
-function messagesBySubject(
-  document: AsyncApiDocument,
-  action: AsyncApiOperation['action'],
-): Map<string, NamedSchema[]> {
+function messagesBySubject(document: AsyncApiDocument, { action, kind }: Flow): Map<string, NamedSchema[]> {
   const found = new Map<string, NamedSchema[]>();
   for (const [name, operation] of getParts(document, document, 'operations', 'the document')) {
-    if (operation['action'] !== action) continue;
+    const isRequest = operation['reply'] !== undefined;
+    if (operation['action'] !== action || isRequest === (kind === 'event')) continue;
     const at = `operations.${name}`;
     const reference = operation['channel'];
     const channel = resolveRef(document, reference, `${at}.channel`);
@@ -106,14 +112,24 @@ function messagesBySubject(
     const subject = address ?? refName(reference) ?? name;
     const messages = found.get(subject) ?? [];
     found.set(subject, messages);
-    for (const [own, message] of getMessages(document, operation, channel, at))
+    const described =
+      kind === 'reply' ? getReplies(document, operation, at) : getMessages(document, operation, channel, at);
+    for (const [own, message] of described)
       messages.push({
         name: own,
+        document,
         schema: (message['payload'] ?? {}) as JsonSchema,
         version: message['x-schema-version'],
       });
   }
   return found;
+}
+
+function getReplies(document: AsyncApiDocument, operation: Part, operationAt: string): [string, Part][] {
+  const at = `${operationAt}.reply`;
+  const reply = dereference(document, operation['reply'], at);
+  const channel = reply['channel'] === undefined ? {} : resolveRef(document, reply['channel'], `${at}.channel`);
+  return getMessages(document, reply, channel, at);
 }
 
 /** An operation without `messages` covers all messages of its channel. */

@@ -20,6 +20,7 @@ import type { ResolvedClientOptions, StanClientOptions } from '../core/options/s
 import { createEncoder } from '../core/payload/codec.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
 import { PacketEncoder } from '../core/payload/packet-encoder.js';
+import { mergeRequestContracts } from '../core/payload/request-rules.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { Publisher } from '../core/publishing/publisher.js';
@@ -40,8 +41,9 @@ import type { StanClientEvents } from './events/client-events.js';
 import { checkListener } from './events/event-hub.js';
 import { SafeLogger } from './log/log.js';
 import { assertPattern } from './metadata/handler-metadata.js';
+import type { ReplyOf, SendArguments } from './request-contract.js';
 import { sendRequest } from './requests/send-request.js';
-import type { RequestSender, StanSendOptions } from './requests/send-request.js';
+import type { RequestSender } from './requests/send-request.js';
 import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budget.js';
 
 /**
@@ -54,8 +56,8 @@ import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budg
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
  * @publicApi
  */
-// eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event is taken
-export class ClientStan<TEvents extends Record<string, any> = any>
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event or request is taken
+export class ClientStan<TEvents extends Record<string, any> = any, TRequests extends Record<string, any> = any>
   extends ClientProxy<StanClientEvents>
   implements OnApplicationBootstrap, OnApplicationShutdown
 {
@@ -72,7 +74,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   private missed: MissedConnection | undefined;
 
   constructor(
-    options: StanClientOptions<TEvents>,
+    options: StanClientOptions<TEvents, TRequests>,
     private readonly makeDriver: (options: ResolvedConnectionOptions) => Driver = driverFor,
   ) {
     super();
@@ -172,12 +174,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
    * `NoRespondersError` or `NoReplyError`. For a handler with one reply or none, use `sendAsync()`.
    */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Nest's defaults
-  override send<TResult = any, TInput = any>(
-    pattern: unknown,
-    data?: TInput,
-    options?: StanSendOptions,
-  ): Observable<TResult> {
-    return sendRequest(this.requestSender, { pattern, data, options, isStream: true }) as Observable<TResult>;
+  override send<TResult = any, TInput = any, Subject extends SubjectOf<TRequests> = SubjectOf<TRequests>>(
+    pattern: Subject,
+    ...[data, options]: SendArguments<TRequests, Subject, TInput>
+  ): Observable<ReplyOf<TRequests, Subject, TResult>> {
+    return sendRequest(this.requestSender, { pattern, data, options, isStream: true }) as Observable<never>;
   }
 
   /**
@@ -186,9 +187,12 @@ export class ClientStan<TEvents extends Record<string, any> = any>
    * all of them.
    */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- as for send()
-  sendAsync<TResult = any, TInput = any>(pattern: unknown, data?: TInput, options?: StanSendOptions): Promise<TResult> {
+  sendAsync<TResult = any, TInput = any, Subject extends SubjectOf<TRequests> = SubjectOf<TRequests>>(
+    pattern: Subject,
+    ...[data, options]: SendArguments<TRequests, Subject, TInput>
+  ): Promise<ReplyOf<TRequests, Subject, TResult>> {
     const replies = sendRequest(this.requestSender, { pattern, data, options, isStream: false });
-    return lastValueFrom(replies, { defaultValue: undefined }) as Promise<TResult>;
+    return lastValueFrom(replies, { defaultValue: undefined }) as Promise<never>;
   }
 
   /**
@@ -266,7 +270,7 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {
-    const subscription = this.send<unknown>(packet.pattern, packet.data).subscribe({
+    const subscription = (this as ClientStan).send<unknown>(packet.pattern, packet.data).subscribe({
       next: (response) => callback({ response }),
       error: (err: unknown) => callback({ err, isDisposed: true }),
       complete: () => callback({ isDisposed: true }),
@@ -322,10 +326,11 @@ export class ClientStan<TEvents extends Record<string, any> = any>
   }
 
   private makeRequestSender(): RequestSender {
-    const { requestTimeoutMs, telemetry } = this.options;
+    const { requestTimeoutMs, requests, telemetry } = this.options;
     const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
+      contracts: mergeRequestContracts(requests),
       telemetry:
         telemetry?.request === undefined
           ? undefined

@@ -1,5 +1,6 @@
 import type { StanPublishContract } from '../core/options/publish.js';
 import { assertObjectIfSet } from '../core/options/read-options.js';
+import type { StanClientOptions } from '../core/options/server-and-client.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { ContractRules } from '../core/payload/contract-rules.js';
 import type { ContractOptions } from '../core/payload/contract-rules.js';
@@ -209,10 +210,14 @@ export class DeclaredEvents<TEvents extends Record<keyof TEvents, unknown>> {
  */
 export const contractKey: unique symbol = Symbol.for('nestjs-stan.contract') as never;
 
-/** The contract of one client of an app. */
-export interface ClientContract {
+/** The options of a client that AsyncAPI documents describe. */
+export type ClientContractOptions = {
+  readonly [Name in 'contract' | 'requests']?: StanClientOptions[Name] | undefined;
+};
+
+/** The contracts of one client of an app. */
+export interface ClientContract extends ClientContractOptions {
   readonly name: string | undefined;
-  readonly contract: StanPublishContract | undefined;
 }
 
 /** The token under which each import of `StanModule` provides a {@link ClientContract}. */
@@ -221,7 +226,7 @@ export const clientContractToken = Symbol.for('nestjs-stan.clientContract');
 /* eslint-disable @typescript-eslint/no-explicit-any -- without a contract any subject and any payload is taken */
 
 /**
- * The subjects of a map of events; any for a client without a contract.
+ * The subjects of a map of events or requests; any for a client without a contract.
  * @publicApi
  */
 export type SubjectOf<TEvents> = string extends keyof TEvents ? any : keyof TEvents & string;

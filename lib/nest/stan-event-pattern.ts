@@ -52,7 +52,7 @@ export function StanEventPattern(
  * TypeScript rejects other members, but JavaScript does not, and a lower decorator may have turned the method into an
  * accessor.
  */
-function getMethod(descriptor: PropertyDescriptor | undefined, owner: string): object {
+export function getMethod(descriptor: PropertyDescriptor | undefined, owner: string): object {
   const method: unknown = descriptor?.value;
   if (typeof method === 'function') return method;
   const expected = 'a method, without a decorator below that binds it; Nest calls handlers on their controller anyway';

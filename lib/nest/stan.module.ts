@@ -4,12 +4,13 @@ import type { DynamicModule, FactoryProvider, InjectionToken, Provider, ValuePro
 import { InvalidOptionError } from '../core/errors/options.js';
 import type { StanPublishContract } from '../core/options/publish.js';
 import { assertObjectIfSet } from '../core/options/read-options.js';
+import type { RequestContracts } from '../core/options/request-contracts.js';
 import { isObject } from '../core/options/rules.js';
 import type { StanClientOptions } from '../core/options/server-and-client.js';
 import { StanLag } from '../stan-monitoring/index.js';
 import { ClientStan } from './client-stan.js';
 import { clientContractToken } from './event-contract.js';
-import type { ClientContract } from './event-contract.js';
+import type { ClientContract, ClientContractOptions } from './event-contract.js';
 import { StanHealthIndicator } from './health/stan-health.indicator.js';
 import { namedServiceToken } from './module/named-service.js';
 import type { NamedService } from './module/named-service.js';
@@ -19,7 +20,7 @@ import { createClient, createServiceProviders, settingsToken } from './module/se
 import { ServerStan } from './server-stan.js';
 import { StanOutbox } from './stan-outbox.js';
 
-const extras: StanModuleExtras = { name: undefined, isGlobal: false, contract: undefined };
+const extras: StanModuleExtras = { name: undefined, isGlobal: false, contract: undefined, requests: undefined };
 
 const host = new ConfigurableModuleBuilder<StanClientOptions>({ moduleName: 'Stan' })
   .setFactoryMethodName('createStanOptions')
@@ -44,25 +45,24 @@ export class StanModule extends StanModuleBase {
     // Missing options are reported by `resolveSettings()`.
     const known: Partial<StanServiceOptions> = isObject(options) ? options : {};
     const settings = { provide: settingsToken, useFactory: () => resolveSettings(options) };
-    return serviceModule(settings, known, provideContract(undefined, known.contract));
+    return serviceModule(settings, known, provideContract(undefined, known));
   }
 
   /** Like `forRoot()`, with the options that `useFactory` returns. */
   static forRootAsync(options: StanServiceAsyncOptions): DynamicModule {
-    const { imports = [], inject = [], service, contract, useFactory } = options;
+    const { imports = [], inject = [], service, useFactory } = options;
     const owner = 'StanModule.forRootAsync';
     const settings: FactoryProvider<ServiceSettings> = {
       provide: settingsToken,
       inject,
       useFactory: async (...injected) =>
         resolveSettings(
-          withName(withContract(await useFactory(...(injected as never[])), contract, owner), service, owner),
+          withName(withContracts(await useFactory(...(injected as never[])), options, owner), service, owner),
         ),
     };
-    const published =
-      contract === undefined
-        ? provideContractFrom(settingsToken, undefined, ({ client }: ServiceSettings) => client)
-        : provideContract(undefined, contract);
+    const published = hasContract(options)
+      ? provideContract(undefined, options)
+      : provideContractFrom(settingsToken, undefined, ({ client }: ServiceSettings) => client);
     return { ...serviceModule(settings, { service }, published), imports };
   }
 
@@ -87,6 +87,8 @@ export interface StanServiceAsyncOptions extends Pick<DynamicModule, 'imports'> 
   readonly service?: string | undefined;
   /** What the service may publish. `useFactory` may return it instead, but then `nestjs-stan asyncapi` cannot see it. */
   readonly contract?: StanPublishContract | undefined;
+  /** The contracts of the requests that the service sends. As with `contract`, `useFactory` may return them instead. */
+  readonly requests?: RequestContracts | undefined;
   readonly useFactory: (...injected: never[]) => Partial<StanServiceOptions> | Promise<Partial<StanServiceOptions>>;
 }
 
@@ -110,6 +112,8 @@ export interface StanModuleExtras {
    * `nestjs-stan asyncapi` cannot see it.
    */
   readonly contract?: StanPublishContract | undefined;
+  /** The contracts of the requests that this client sends. As with `contract`, a factory may return them instead. */
+  readonly requests?: RequestContracts | undefined;
 }
 
 /**
@@ -151,46 +155,56 @@ function serviceModule(
 
 function provideClient(
   definition: DynamicModule,
-  { name, isGlobal = false, contract }: StanModuleExtras,
+  { name, isGlobal = false, ...contracts }: StanModuleExtras,
 ): DynamicModule {
   const token = getStanClientToken(name);
   const { providers = [] } = definition;
   const isAsync = providers.some((one) => 'useFactory' in one && one.provide === host.MODULE_OPTIONS_TOKEN);
   const published =
-    contract === undefined && isAsync
+    !hasContract(contracts) && isAsync
       ? provideContractFrom(host.MODULE_OPTIONS_TOKEN, name, (options?: StanClientOptions) => options)
-      : provideContract(name, contract);
+      : provideContract(name, contracts);
   return {
     ...definition,
     global: isGlobal,
-    providers: [...providers, clientProvider(token, contract), published],
+    providers: [...providers, clientProvider(token, contracts), published],
     exports: [...(definition.exports ?? []), token],
   };
 }
 
-function clientProvider(token: InjectionToken, contract: StanPublishContract | undefined): FactoryProvider<ClientStan> {
+function clientProvider(token: InjectionToken, contracts: ClientContractOptions): FactoryProvider<ClientStan> {
   return {
     provide: token,
     inject: [host.MODULE_OPTIONS_TOKEN],
     useFactory: (options: StanClientOptions) =>
-      createClient(withContract(options, contract, 'StanModule.registerAsync')),
+      createClient(withContracts(options, contracts, 'StanModule.registerAsync')),
   };
 }
 
-function withContract<Options extends Pick<StanClientOptions, 'contract'>>(
+function hasContract({ contract, requests }: ClientContractOptions): boolean {
+  return (contract ?? requests) !== undefined;
+}
+
+/** Adds the contracts that are next to a factory to the options that it has returned. */
+function withContracts<Options extends ClientContractOptions>(
   options: Options,
-  contract: StanPublishContract | undefined,
+  contracts: ClientContractOptions,
   owner: string,
 ): Options {
   assertObjectIfSet(options, owner);
   // A factory may return undefined if its configuration is missing. The caller rejects that with a full message.
   if ((options as Options | undefined) === undefined) return options;
-  if (contract === undefined) return options;
-  if (options.contract !== undefined && options.contract !== contract) {
-    const expected = 'one contract, either next to useFactory, useClass or useExisting, or in their result';
-    throw new InvalidOptionError('contract', expected, options.contract, { owner });
+  let merged = options;
+  for (const name of ['contract', 'requests'] as const) {
+    const given = contracts[name];
+    if (given === undefined) continue;
+    if (options[name] !== undefined && options[name] !== given) {
+      const expected = 'one contract, either next to useFactory, useClass or useExisting, or in their result';
+      throw new InvalidOptionError(name, expected, options[name], { owner });
+    }
+    merged = { ...merged, [name]: given };
   }
-  return { ...options, contract };
+  return merged;
 }
 
 function withName(
@@ -208,21 +222,24 @@ function withName(
 /** AsyncAPI documents read what a client publishes from this provider, without creating the client. */
 function provideContract(
   name: string | undefined,
-  contract: StanPublishContract | undefined,
+  { contract, requests }: ClientContractOptions,
 ): ValueProvider<ClientContract> {
-  return { provide: clientContractToken, useValue: { name, contract } };
+  return { provide: clientContractToken, useValue: { name, contract, requests } };
 }
 
 /** The same for a contract that a factory may return. It has no value in an app made with `preview: true`. */
 function provideContractFrom<Injected>(
   token: InjectionToken,
   name: string | undefined,
-  getOptions: (injected: Injected) => Pick<StanClientOptions, 'contract'> | undefined,
+  getOptions: (injected: Injected) => ClientContractOptions | undefined,
 ): FactoryProvider<ClientContract> {
   return {
     provide: clientContractToken,
     inject: [token],
-    useFactory: (injected: Injected) => ({ name, contract: getOptions(injected)?.contract }),
+    useFactory: (injected: Injected) => {
+      const { contract, requests } = getOptions(injected) ?? {};
+      return { name, contract, requests };
+    },
   };
 }
 

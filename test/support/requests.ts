@@ -2,7 +2,7 @@ import { Controller } from '@nestjs/common';
 import type { Type } from '@nestjs/common';
 import { Ctx, MessagePattern, Payload } from '@nestjs/microservices';
 import type { NatsContext, Transport } from '@nestjs/microservices';
-import type { ClientStan, StanServerOptions } from 'nestjs-stan';
+import type { ClientStan, RequestContract, StanServerOptions } from 'nestjs-stan';
 import { firstValueFrom, lastValueFrom, toArray } from 'rxjs';
 import type { Observable } from 'rxjs';
 import { upTo } from './contract.js';
@@ -14,6 +14,8 @@ import { eventually, quietFor } from './wait.js';
 export type Respond = (data: never, context: NatsContext) => unknown;
 
 interface ResponderOptions {
+  /** Uses the decorator of this contract instead of Nest's. */
+  readonly contract?: RequestContract<Record<string, unknown>, Record<string, never>>;
   readonly transport?: Transport | symbol;
   readonly extras?: Record<string, unknown>;
   readonly decorators?: readonly MethodDecorator[];
@@ -21,9 +23,11 @@ interface ResponderOptions {
 
 /** Creates a controller with one `@MessagePattern` handler, `Responder.respond`. */
 export function createResponder(pattern: unknown, respond: Respond, options: ResponderOptions = {}): Type {
+  const { contract, transport, extras = {} } = options;
+  const Pattern = contract?.MessagePattern(pattern as string, extras) ?? MessagePattern(pattern, transport, extras);
   @Controller()
   class Responder {
-    @MessagePattern(pattern, options.transport, options.extras ?? {})
+    @Pattern
     respond(@Payload() data: never, @Ctx() context: NatsContext): unknown {
       return respond(data, context);
     }

@@ -76,7 +76,8 @@ async function print(file: string, options: PrintOptions, io: CliIo): Promise<nu
     printMessage(
       io.stderr,
       'this command does not run the factories of forRootAsync() and registerAsync(); if one returns a contract, move ' +
-        '"contract" next to useFactory, useClass or useExisting, or the events that it publishes are not described',
+        '"contract" next to useFactory, useClass or useExisting, or the events that it publishes are not described; ' +
+        'the same applies to "requests"',
     );
   return options.strict === true && open.length > 0 ? exitCodes.found : exitCodes.fine;
 }
@@ -119,11 +120,10 @@ async function loadModule(file: string, wanted: string | undefined): Promise<{ n
 
 async function check(older: string, newer: string, io: CliIo): Promise<number> {
   const changes = findBreakingChanges(await readDocument(older), await readDocument(newer));
-  for (const { subject, action, path, reason, isNotice } of changes)
-    printMessage(
-      io.stdout,
-      `${isNotice ? 'notice' : 'breaking'}: ${action} "${subject}"${path === '' ? '' : ` ${path}`}: ${reason}`,
-    );
+  for (const { subject, action, isReply, path, reason, isNotice } of changes) {
+    const where = `${action} "${subject}"${isReply === true ? ' (reply)' : ''}${path === '' ? '' : ` ${path}`}`;
+    printMessage(io.stdout, `${isNotice ? 'notice' : 'breaking'}: ${where}: ${reason}`);
+  }
   if (changes.length === 0) printLine(io.stdout, 'nothing breaks');
   return changes.some(({ isNotice }) => !isNotice) ? exitCodes.found : exitCodes.fine;
 }

@@ -240,7 +240,7 @@ export class InvalidPayloadError extends StanError {
 
 const shownIssues = 5;
 
-function describeIssues(issues: readonly PayloadIssue[]): string {
+export function describeIssues(issues: readonly PayloadIssue[]): string {
   const shown = issues
     .slice(0, shownIssues)
     .map(({ path, message }) => (path === '' ? message : `${path}: ${message}`));

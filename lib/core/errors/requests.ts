@@ -1,7 +1,8 @@
 import { StanError } from './base.js';
 import { errorText } from './describe.js';
 import { printable } from './printable.js';
-import { PayloadTooLargeError } from './publish.js';
+import { describeIssues, PayloadTooLargeError } from './publish.js';
+import type { PayloadIssue } from './publish.js';
 
 /**
  * No service is subscribed to the subject of a request, so no handler has run. Only on JetStream: on NATS Streaming the
@@ -38,6 +39,46 @@ export class NoReplyError extends StanError {
   ) {
     super(
       `no reply to the request to "${subject}": ${reason}; its handler may have run, so repeat it only if that is safe`,
+      options,
+    );
+  }
+}
+
+/**
+ * The payload of a request does not match the contract of the caller or of the service. The handler has not run.
+ * @publicApi
+ */
+export class InvalidRequestError extends StanError {
+  readonly code = 'STAN_INVALID_REQUEST';
+
+  constructor(
+    readonly subject: string,
+    /** At most 20. */
+    readonly issues: readonly PayloadIssue[],
+    options?: ErrorOptions,
+  ) {
+    super(
+      `the request to "${subject}" does not match its contract: ${printable(describeIssues(issues))}; its handler has not run`,
+      options,
+    );
+  }
+}
+
+/**
+ * A reply does not match the contract of the service or of the caller. The handler has run.
+ * @publicApi
+ */
+export class InvalidReplyError extends StanError {
+  readonly code = 'STAN_INVALID_REPLY';
+
+  constructor(
+    readonly subject: string,
+    /** At most 20. */
+    readonly issues: readonly PayloadIssue[],
+    options?: ErrorOptions,
+  ) {
+    super(
+      `the reply from "${subject}" does not match its contract: ${printable(describeIssues(issues))}; its handler has run`,
       options,
     );
   }

@@ -82,9 +82,15 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
 export function resolveClientOptions(input: StanClientOptions, names: DriverOptionNames): ResolvedClientOptions {
   const location = createOptionLocation('client', 'ClientStan', names);
   assertKnownOptions(clientOptionGroups, input, location);
-  const { serializer, contract, ...own } = readKnownOptions(OwnClientOptions, input, location);
+  const { serializer, contract, requests, ...own } = readKnownOptions(OwnClientOptions, input, location);
   const { requestTimeoutMs } = { ...getDefaults(OwnClientOptions), ...own };
-  return Object.freeze({ ...resolveSharedParts(input, names, location), serializer, contract, requestTimeoutMs });
+  return Object.freeze({
+    ...resolveSharedParts(input, names, location),
+    serializer,
+    contract,
+    requests,
+    requestTimeoutMs,
+  });
 }
 
 function resolveSharedParts(input: object, names: DriverOptionNames, location: OptionLocation) {

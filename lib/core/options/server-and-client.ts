@@ -6,6 +6,8 @@ import { isScheduleOverrides } from './cron.js';
 import type { ScheduleOverrides, StanScheduleOverride } from './cron.js';
 import { StanPublishOptions } from './publish.js';
 import type { PublishReceipt, ResolvedPublishOptions, StanPublishContract } from './publish.js';
+import { isRequestContracts } from './request-contracts.js';
+import type { RequestContracts, StanRequestContract } from './request-contracts.js';
 import { Expect, ExpectDurationMs, ExpectGroup, isObject } from './rules.js';
 import { isServiceName, serviceNameExpected } from './service.js';
 import { StanSubscriptionOptions, legalSubjectExpected, subjectProblem } from './subscription.js';
@@ -164,6 +166,12 @@ export class OwnClientOptions {
   @Expect('a contract made by defineEvents()', (value) => hasMethod(value, 'toWire'))
   readonly contract?: StanPublishContract;
   /**
+   * A contract from `defineRequests()`, or an array of them. Requests to their subjects are validated before they are
+   * sent, and so are the replies. Other requests are sent unchecked.
+   */
+  @Expect('a contract made by defineRequests(), or an array of them', isRequestContracts)
+  readonly requests?: RequestContracts;
+  /**
    * How long `send()` waits for the connection and the first reply, and then for each further reply.
    * Unit: milliseconds, from 1.
    * @defaultValue 10000
@@ -176,10 +184,15 @@ export class OwnClientOptions {
  * The options of `ClientStan`.
  * @publicApi
  */
-// eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event is taken
-export interface StanClientOptions<TEvents extends Record<string, any> = any>
+export interface StanClientOptions<
+  /* eslint-disable @typescript-eslint/no-explicit-any -- without a contract any event or request is taken */
+  TEvents extends Record<string, any> = any,
+  TRequests extends Record<string, any> = any,
+  /* eslint-enable @typescript-eslint/no-explicit-any */
+>
   extends StanConnectionOptions, StanPublishOptions, StanDrainOptions, StanTelemetryOptions, OwnClientOptions {
   readonly contract?: StanPublishContract<TEvents>;
+  readonly requests?: StanRequestContract<TRequests> | readonly StanRequestContract[];
 }
 
 /** The groups that {@link StanClientOptions} consists of. */
@@ -213,6 +226,7 @@ export interface ResolvedClientOptions {
   readonly drainTimeoutMs: number;
   readonly serializer: StanSerializer | undefined;
   readonly contract: StanPublishContract | undefined;
+  readonly requests: RequestContracts | undefined;
   readonly requestTimeoutMs: number;
   readonly telemetry: StanTelemetry | undefined;
   readonly logFields: boolean | undefined;

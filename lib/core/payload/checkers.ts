@@ -16,19 +16,25 @@ import type {
   StandardSchema,
 } from './schemas.js';
 
-const schemaExpected =
-  'a Standard Schema (zod, valibot, arktype …), a class with class-validator decorators, payload<T>() or firstVersion(…)';
+type Owner = 'defineEvents' | 'defineRequests';
+
+const schemas = 'a Standard Schema (zod, valibot, arktype …), a class with class-validator decorators';
+
+const schemaExpected: Readonly<Record<Owner, string>> = {
+  defineEvents: `${schemas}, payload<T>() or firstVersion(…)`,
+  defineRequests: `${schemas} or payload<T>()`,
+};
 
 /**
  * Creates the validator for a schema.
- * @throws InvalidOptionError (STAN_INVALID_OPTION), owner `defineEvents`
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function toChecker(schema: PayloadSchema, option: string): PayloadChecker {
+export function toChecker(schema: PayloadSchema | undefined, option: string, owner: Owner): PayloadChecker {
   if (isStandardSchema(schema))
     return isZodSchema(schema) ? (value) => checkZod(schema, value) : (value) => checkStandard(schema, value);
   if (schema instanceof TypeOnlyPayload) return (value) => ({ value });
-  if (isClass(schema)) return dtoChecker(schema, option);
-  throw new InvalidOptionError(option, schemaExpected, schema, { owner: 'defineEvents' });
+  if (isClass(schema)) return dtoChecker(schema, option, owner);
+  throw new InvalidOptionError(option, schemaExpected[owner], schema, { owner });
 }
 
 export function isStandardSchema(schema: unknown): schema is StandardSchema {
@@ -75,15 +81,13 @@ function toIssue({ message, path = [] }: StandardIssue): PayloadIssue {
 
 const validatorOptions: ValidatorOptions = { whitelist: true, forbidUnknownValues: true };
 
-const owner = 'defineEvents';
-
 /**
  * Validates payloads with a class-validator DTO. The handler gets an instance of the class, stripped of undeclared
  * properties.
  * @throws InvalidOptionError if the class has no decorators, or class-validator or class-transformer is not installed
  */
-export function dtoChecker(type: PayloadClass, option: string): PayloadChecker {
-  const { getMetadataStorage, validate } = classPackages.classValidator(notInstalled('class-validator', option));
+export function dtoChecker(type: PayloadClass, option: string, owner: Owner): PayloadChecker {
+  const { getMetadataStorage, validate } = classPackages.classValidator(notInstalled('class-validator', option, owner));
   const storage = getMetadataStorage();
   const metadata = storage.getTargetValidationMetadatas(type, '', false, false);
   if (metadata.length === 0)
@@ -93,7 +97,7 @@ export function dtoChecker(type: PayloadClass, option: string): PayloadChecker {
       type,
       { owner },
     );
-  const transformer = classPackages.classTransformer(notInstalled('class-transformer', option));
+  const transformer = classPackages.classTransformer(notInstalled('class-transformer', option, owner));
   return (value) => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
@@ -117,7 +121,7 @@ function flatten(errors: readonly ValidationError[], parent: string): PayloadIss
   });
 }
 
-function notInstalled(name: string, option: string): (cause: unknown) => InvalidOptionError {
+function notInstalled(name: string, option: string, owner: Owner): (cause: unknown) => InvalidOptionError {
   return (cause) =>
     new InvalidOptionError(option, `${name} beside a class: npm i ${name}`, undefined, { owner, cause });
 }

@@ -178,7 +178,7 @@ function toRules(subject: string, definition: PayloadSchema | VersionedPayload):
   if (problem !== undefined)
     throw new InvalidOptionError(subject, `a legal subject, and ${problem}`, subject, { owner });
   const versions = definition instanceof VersionedPayload ? definition.versions : [{ schema: definition }];
-  const checkers = versions.map(({ schema }) => toChecker(schema, subject));
+  const checkers = versions.map(({ schema }) => toChecker(schema, subject, owner));
   for (const { upcast } of versions.slice(1))
     if (typeof upcast !== 'function')
       throw new InvalidOptionError(subject, 'a function that upcasts, as the second argument of next()', upcast, {

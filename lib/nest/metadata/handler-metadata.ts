@@ -110,3 +110,6 @@ export const declarationsKey: unique symbol = Symbol.for('nestjs-stan.declaratio
 
 /** The key under which `@StanCron` adds its schedule to a handler's options. */
 export const cronKey: unique symbol = Symbol.for('nestjs-stan.cron') as never;
+
+/** The key under which the `@MessagePattern` of a contract adds its rules to the extras of Nest's decorator. */
+export const requestRulesKey: unique symbol = Symbol.for('nestjs-stan.requestRules') as never;

@@ -8,10 +8,15 @@ import { isError } from '../../core/errors/describe.js';
 import { installedVersion } from '../../core/errors/installed-version.js';
 import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { isPromise } from '../../core/payload/codec.js';
-import { recordException, StanRequestContext } from '../requests/request-context.js';
-import { internalErrorMessage, isPublicException, toErrorReply } from '../requests/request-failure.js';
 import { isStanContext } from '../stan-context.js';
 import { patchMethod } from './patch-method.js';
+import {
+  internalErrorMessage,
+  isPublicException,
+  isRequestContext,
+  recordException,
+  toErrorReply,
+} from './request-exceptions.js';
 
 /**
  * Lets the error of a handler reach the transport as it was thrown.
@@ -31,7 +36,7 @@ export function patchBaseExceptionFilter(prototype: object): void {
       function (exception, host, ...rest) {
         const context = host.getArgByIndex<unknown>(1);
         if (isStanContext(context)) return failWith(exception);
-        if (context instanceof StanRequestContext && !isPublicException(exception)) {
+        if (isRequestContext(context) && !isPublicException(exception)) {
           recordException(context, exception);
           const isOverridden =
             Reflect.get(this as object, unknownErrorMethod) !== Reflect.get(prototype, unknownErrorMethod);
@@ -77,7 +82,7 @@ function passFailures(handle: Handle): Handle {
     // The filter may convert the error to a string, which does not say whether a retry can succeed.
     const context = (host as Partial<ArgumentsHost>).getArgByIndex?.<unknown>(1);
     if (isStanContext(context)) (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);
-    else if (context instanceof StanRequestContext) recordException(context, exception);
+    else if (isRequestContext(context)) recordException(context, exception);
     const check = (result: unknown): unknown =>
       isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
     try {

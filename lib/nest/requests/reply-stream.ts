@@ -4,14 +4,20 @@ import type { Observable } from 'rxjs';
 
 import type { Driver } from '../../core/driver/driver.js';
 import { isError } from '../../core/errors/describe.js';
+import { InvalidReplyError, InvalidRequestError } from '../../core/errors/requests.js';
 import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { queueMicrotask } from '../../core/util/clock.js';
-import { takeExceptions } from './request-context.js';
-import type { StanRequestContext } from './request-context.js';
-import { internalErrorMessage, isPublicException, toErrorReply } from './request-failure.js';
+import {
+  internalErrorMessage,
+  isPublicException,
+  takeExceptions,
+  toErrorReply,
+} from '../patches/request-exceptions.js';
 import type { RequestFailure } from './request-failure.js';
 import type { RequestHandler } from './request-handlers.js';
 import { toHeaderList } from './request-headers.js';
+import { toContractReply, ValidationFailure } from './request-validation.js';
+import type { StanRequestContext } from './stan-request-context.js';
 
 /** Sends the replies to one request: every value of its handler in Nest's format, or the first one as bare JSON. */
 export class ReplyStream {
@@ -44,7 +50,7 @@ export class ReplyStream {
 
   /** Ends the request with an error that the caller may read. */
   reject(kind: 'rejected' | 'interrupted', message: string): void {
-    this.write({ err: toErrorReply(message), isDisposed: true }, { kind, error: new Error(message) });
+    this.write(toErrorPacket(toErrorReply(message)), { kind, error: new Error(message) });
   }
 
   private async run(callHandler: () => unknown): Promise<void> {
@@ -53,7 +59,8 @@ export class ReplyStream {
       if (!isObservable(result)) this.complete(this.toPacket(result));
       else if (!this.isEnded) this.stream(result);
     } catch (error) {
-      this.rejectInternal(error);
+      if (error instanceof ValidationFailure) this.rejectInvalid(error.cause);
+      else this.rejectInternal(error);
     }
   }
 
@@ -67,7 +74,8 @@ export class ReplyStream {
       },
       error: (error: unknown) => {
         this.flush();
-        if (isForCaller(error)) this.rejectWith(error);
+        if (error instanceof ValidationFailure) this.rejectInvalid(error.cause);
+        else if (isForCaller(error)) this.rejectWith(error);
         else this.rejectInternal(error);
       },
       complete: () => this.complete(this.held),
@@ -98,12 +106,20 @@ export class ReplyStream {
   private rejectWith(err: unknown): void {
     const [error = err, ...replacements] = takeExceptions(this.context);
     const isExplained = err !== internalErrorMessage && (err as Error).message !== internalErrorMessage;
-    this.write({ err, isDisposed: true }, { kind: isExplained ? 'rejected' : 'internal', error, replacements });
+    this.write(toErrorPacket(err), { kind: isExplained ? 'rejected' : 'internal', error, replacements });
   }
 
-  private rejectInternal(thrown: unknown): void {
+  /** Sends the issues that a schema has found. An invalid reply is the service's fault, so it is also logged. */
+  private rejectInvalid(thrown: unknown): void {
+    if (thrown instanceof InvalidRequestError)
+      this.write(toErrorPacket(toContractReply(thrown)), { kind: 'rejected', error: thrown });
+    else if (thrown instanceof InvalidReplyError) this.rejectInternal(thrown, toErrorPacket(toContractReply(thrown)));
+    else this.rejectInternal(thrown);
+  }
+
+  private rejectInternal(thrown: unknown, packet = internalErrorPacket): void {
     const [error, ...replacements] = new Set([...takeExceptions(this.context), thrown]);
-    this.write(internalErrorPacket, { kind: 'internal', error, replacements });
+    this.write(packet, { kind: 'internal', error, replacements });
   }
 
   private write(packet: Packet, failure?: RequestFailure): void {
@@ -161,7 +177,11 @@ interface Packet {
   readonly isDisposed?: true;
 }
 
-const internalErrorPacket: Packet = { err: toErrorReply(internalErrorMessage), isDisposed: true };
+function toErrorPacket(err: unknown): Packet {
+  return { err, isDisposed: true };
+}
+
+const internalErrorPacket = toErrorPacket(toErrorReply(internalErrorMessage));
 
 /** Exception filters fail with the plain value or the `RpcException` that the caller should get. */
 function isForCaller(error: unknown): boolean {

@@ -4,12 +4,14 @@ import type { Observer } from 'rxjs';
 import type { CoreHeaders, CoreMessage, HeaderList } from '../../core/driver/core-nats.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
 import { NotConnectedError, StanClosedError } from '../../core/errors/connection.js';
-import { NoReplyError, NoRespondersError, ServiceError } from '../../core/errors/requests.js';
+import { InvalidRequestError, NoReplyError, NoRespondersError, ServiceError } from '../../core/errors/requests.js';
 import { isObject } from '../../core/options/rules.js';
 import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
+import type { RequestRules } from '../../core/payload/request-rules.js';
 import { afterRealTime, systemClock } from '../../core/util/clock.js';
 import { IdleSignal } from '../../core/util/synchronization.js';
 import { noStreamHeader, toHeaderMap, toMetadata } from './request-headers.js';
+import { fromContractReply } from './request-validation.js';
 
 /** The open requests of one client connection, and the inbox that receives their replies. A request is sent at most once. */
 export class RequestClient {
@@ -39,11 +41,11 @@ export class RequestClient {
   }
 
   /**
-   * Sends a request, as soon as there is a connection. Returns the function that stops waiting for replies.
+   * Sends a request, as soon as it is validated and there is a connection. Returns the function that stops waiting for replies.
    * @throws SerializationFailedError, NotConnectedError
    */
   send(outgoing: OutgoingRequest, observer: Observer<unknown>): () => void {
-    const { subject, headers, timeoutMs, isStream } = outgoing;
+    const { subject, headers, timeoutMs, isStream, rules } = outgoing;
     if (this.gaveUpWith !== undefined) throw new NotConnectedError(toAction(subject), { cause: this.gaveUpWith });
     // Unguessable, so that a responder cannot reply to the requests for other services.
     const id = randomUUID();
@@ -55,12 +57,14 @@ export class RequestClient {
       isStream,
       observer,
       unsent,
+      isValidating: rules !== undefined,
       stream: undefined,
       cancelTimer: undefined,
     };
     this.open.set(id, request);
     this.restartTimer(request);
-    this.sendIfReady(request);
+    if (rules === undefined) this.sendIfReady(request);
+    else void this.validate(request, rules, outgoing.data);
     return () => this.remove(request);
   }
 
@@ -86,9 +90,20 @@ export class RequestClient {
     return this.encoder.encode(subject, { pattern, data, id, metadata }, data);
   }
 
+  /** The request is open meanwhile, so that its timeout runs and a closing client waits for it. Never rejects. */
+  private async validate(request: OpenRequest, rules: RequestRules, data: unknown): Promise<void> {
+    try {
+      await rules.check('request', data);
+      request.isValidating = false;
+      if (this.open.has(request.id)) this.sendIfReady(request);
+    } catch (error) {
+      if (this.open.has(request.id)) this.fail(request, error);
+    }
+  }
+
   private sendIfReady(request: OpenRequest): void {
     const { id, subject, unsent } = request;
-    if (unsent === undefined || !this.isListening || !this.driver.isReady()) return;
+    if (unsent === undefined || request.isValidating || !this.isListening || !this.driver.isReady()) return;
     request.unsent = undefined;
     try {
       this.driver.core.publish(subject, unsent.text, unsent.headers, this.inbox + id);
@@ -139,7 +154,7 @@ export class RequestClient {
     const err = toServiceError(request.subject, headers, message.text === '' ? undefined : response) ?? reply.err;
     // As in Nest, a falsy `err` is no error.
     const hasFailed = Boolean(err);
-    if (hasFailed) this.fail(request, err);
+    if (hasFailed) this.fail(request, fromContractReply(request.subject, err));
     else if (isDisposed === true) {
       this.remove(request);
       if (response !== undefined) observer.next(response);
@@ -157,7 +172,9 @@ export class RequestClient {
     );
   }
 
-  private createTimeoutError({ subject, timeoutMs, unsent, stream }: OpenRequest): Error {
+  private createTimeoutError({ subject, timeoutMs, unsent, isValidating, stream }: OpenRequest): Error {
+    if (isValidating)
+      return new InvalidRequestError(subject, [{ path: '', message: `its validation took more than ${timeoutMs} ms` }]);
     if (unsent !== undefined) return new NotConnectedError(`${toAction(subject)} within ${timeoutMs} ms`);
     const hint =
       stream === undefined ? '' : `, and the stream "${stream}" captures this subject, which hides a missing service`;
@@ -184,6 +201,8 @@ export interface OutgoingRequest {
   readonly timeoutMs: number;
   /** Whether the caller takes each reply as it arrives, so that each restarts the timeout. */
   readonly isStream: boolean;
+  /** Set if a contract of the client has the subject. */
+  readonly rules: RequestRules | undefined;
 }
 
 interface OpenRequest extends Pick<OutgoingRequest, 'subject' | 'timeoutMs' | 'isStream'> {
@@ -191,6 +210,7 @@ interface OpenRequest extends Pick<OutgoingRequest, 'subject' | 'timeoutMs' | 'i
   readonly observer: Observer<unknown>;
   /** Set while it waits for the connection. */
   unsent: { readonly text: string; readonly headers: HeaderList } | undefined;
+  isValidating: boolean;
   /** The stream that has refused to store it. */
   stream: string | undefined;
   cancelTimer: (() => void) | undefined;

@@ -3,12 +3,13 @@ import { describeError, isError } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
 import { logLine } from '../log/log.js';
 import type { SafeLogger } from '../log/log.js';
+import { isRpcException } from '../patches/request-exceptions.js';
 
 /**
  * Why a request has failed in the service.
  * - `rejected`: the caller got the reason, such as an `RpcException`.
- * - `interrupted`: the caller was told that the service had stopped or lost its connection.
- * - `internal`: the caller got "Internal server error".
+ * - `interrupted`: the caller got the error that the service had stopped or lost its connection.
+ * - `internal`: the caller got "Internal server error", or the issues of an invalid reply.
  * - `swallowed`: an exception filter ended the request with neither a value nor an error.
  */
 export interface RequestFailure {
@@ -44,20 +45,3 @@ function unwrap(exception: unknown): unknown {
   const wrapped = isRpcException(exception) ? exception.getError() : undefined;
   return isError(wrapped) ? wrapped : exception;
 }
-
-/** Whether the caller may read an exception. An `Error` that it wraps may have secrets in its fields. */
-export function isPublicException(exception: unknown): boolean {
-  return isRpcException(exception) && !isError(exception.getError());
-}
-
-/** Not `instanceof`: the app may run on another copy of Nest. */
-function isRpcException(exception: unknown): exception is { getError(): unknown } {
-  return isError(exception) && 'getError' in exception && typeof exception.getError === 'function';
-}
-
-/** The error of a reply, in the form of Nest's default filter. */
-export function toErrorReply(message: string): object {
-  return { status: 'error', message };
-}
-
-export const internalErrorMessage = 'Internal server error';

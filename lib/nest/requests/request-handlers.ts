@@ -3,8 +3,9 @@ import type { MessageHandler } from '@nestjs/microservices';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { overlaps } from '../../core/options/subject-patterns.js';
+import type { RequestRules } from '../../core/payload/request-rules.js';
 import type { RegisteredHandler } from '../handlers/handler-registry.js';
-import { patternText } from '../metadata/handler-metadata.js';
+import { patternText, requestRulesKey } from '../metadata/handler-metadata.js';
 import { isProtocolWord, toRequestSubject } from './request-subject.js';
 
 /**
@@ -33,16 +34,28 @@ export interface RequestHandler {
   readonly subject: string;
   readonly queue: string;
   readonly callback: MessageHandler;
+  /** Set by the decorator of a contract. */
+  readonly rules: RequestRules | undefined;
 }
 
-function toRequestHandler(
-  handler: RegisteredHandler,
-  { service, subscription }: ResolvedServerOptions,
-): RequestHandler {
-  const { pattern, callback, name = `@MessagePattern(${patternText(pattern)})` } = handler;
-  const { queueGroup } = subscription;
-  const queue = handler.options['queue'] ?? service ?? (typeof queueGroup === 'string' ? queueGroup : 'nestjs-stan');
+function toRequestHandler(handler: RegisteredHandler, server: ResolvedServerOptions): RequestHandler {
+  const { pattern, callback, options, name = `@MessagePattern(${patternText(pattern)})` } = handler;
+  const queue = options['queue'] ?? getDefaultQueue(server);
   if (!isProtocolWord(queue))
     throw new InvalidOptionError('queue', 'a name of printable ASCII without spaces', queue, { owner: name });
-  return { name, subject: toRequestSubject(pattern, name), queue, callback };
+  const subject = toRequestSubject(pattern, name);
+  const rules = options[requestRulesKey] as RequestRules | undefined;
+  // A decorator on top has replaced the contract's pattern, and kept its extras.
+  if (rules !== undefined && rules.subject !== subject)
+    throw new InvalidOptionError('pattern', `"${rules.subject}" alone, as in its contract`, subject, { owner: name });
+  return { name, subject, queue, callback, rules };
+}
+
+/** The queue group of a request handler that names none. */
+export function getDefaultQueue(server: {
+  readonly service: string | undefined;
+  readonly subscription: { readonly queueGroup?: unknown };
+}): string {
+  const { queueGroup } = server.subscription;
+  return server.service ?? (typeof queueGroup === 'string' ? queueGroup : 'nestjs-stan');
 }

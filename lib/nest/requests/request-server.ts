@@ -14,11 +14,12 @@ import type { ProcessingHooks } from '../handlers/processing-hooks.js';
 import type { SafeLogger } from '../log/log.js';
 import { ReplyStream } from './reply-stream.js';
 import type { ReplyChannel } from './reply-stream.js';
-import { StanRequestContext } from './request-context.js';
 import { logRequestFailure } from './request-failure.js';
 import type { RequestFailure } from './request-failure.js';
 import type { RequestHandler } from './request-handlers.js';
 import { eventIdHeader, MetadataHeaders, noStreamHeader, toHeaderMap } from './request-headers.js';
+import { callWithContract } from './request-validation.js';
+import { StanRequestContext } from './stan-request-context.js';
 
 /** Runs the `@MessagePattern` handlers of a server on its driver's connection, from `listen()` to `close()`. */
 export class RequestServer implements ReplyChannel {
@@ -115,7 +116,10 @@ export class RequestServer implements ReplyChannel {
     // Leaves the async context of the socket, which all requests would share.
     await Promise.resolve();
     const { handler, context } = replies;
-    const run = (): Promise<void> => replies.send(() => handler.callback(data, context));
+    const { callback, rules } = handler;
+    const call = (payload: unknown): unknown => callback(payload, context);
+    const run = (): Promise<void> =>
+      replies.send(() => (rules === undefined ? call(data) : callWithContract(rules, data, call)));
     const hooks = this.setup.hooks();
     const runWithHooks = hooks === undefined ? run : (): Promise<void> => runBetweenHooks(hooks, context, run);
     const info = { role: 'server', subject: context.getSubject(), pattern: handler.subject } as const;

@@ -1,16 +1,18 @@
 import { NatsRecord } from '@nestjs/microservices';
 import { AsyncResource } from 'node:async_hooks';
-import { Observable } from 'rxjs';
-import type { Observer } from 'rxjs';
+import { defaultIfEmpty, identity, Observable } from 'rxjs';
+import type { Observer, TeardownLogic } from 'rxjs';
 
 import type { HeaderList } from '../../core/driver/core-nats.js';
 import type { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
 import { ExpectDurationMs, ExpectObject } from '../../core/options/rules.js';
 import type { StanHeaders } from '../../core/payload/headers.js';
+import type { RequestRules } from '../../core/payload/request-rules.js';
 import type { OutgoingRequest, RequestClient } from './request-client.js';
 import { toHeaderList, toHeaderMap } from './request-headers.js';
 import { toRequestSubject } from './request-subject.js';
+import { checkEach } from './request-validation.js';
 
 /** Each subscription validates and sends the request, and gets the replies in its own async context. */
 export function sendRequest(sender: RequestSender, call: RequestCall): Observable<unknown> {
@@ -25,7 +27,7 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
           error: reject,
           complete: () => scope.runInAsyncScope(() => subscriber.complete()),
         };
-        subscriber.add(sender.openClient().send(sent, observer));
+        subscriber.add(exchange(sender.openClient(), sent, observer));
         // Runs after the last reply, or when the caller unsubscribes, as `firstValueFrom()` does.
         subscriber.add(() => resolve());
       });
@@ -39,6 +41,19 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
     const outcome = sender.telemetry === undefined ? run(request) : runTraced(sender.telemetry);
     outcome.catch((error: unknown) => scope.runInAsyncScope(() => subscriber.error(error)));
   });
+}
+
+/** Sends a request, and with a contract validates its replies. */
+function exchange(client: RequestClient, request: OutgoingRequest, observer: Observer<unknown>): TeardownLogic {
+  const { rules, isStream } = request;
+  if (rules === undefined) return client.send(request, observer);
+  return new Observable((replies) => client.send(request, replies))
+    .pipe(
+      // A promise always has a value, so its schema must allow a missing one.
+      isStream ? identity : defaultIfEmpty(undefined),
+      checkEach((reply) => rules.check('reply', reply)),
+    )
+    .subscribe(observer);
 }
 
 /** The arguments of `send()` or `sendAsync()`. */
@@ -70,6 +85,7 @@ export class StanSendOptions {
 /** What a request needs of its `ClientStan`. */
 export interface RequestSender {
   readonly timeoutMs: number;
+  readonly contracts: ReadonlyMap<string, RequestRules>;
   readonly telemetry: GuardedTelemetry | undefined;
   /** The metadata from Nest's dispatch hook, if any. */
   getMetadata(pattern: unknown, data: unknown): unknown;
@@ -85,7 +101,8 @@ function toOutgoingRequest(sender: RequestSender, { pattern, data, options, isSt
   const headers = [given, record?.headers, sender.getMetadata(pattern, data)]
     .map((source) => toHeaderList(source, subject, 'request'))
     .reduce(addMissing);
-  return { subject, pattern, data: record === undefined ? data : record.data, headers, timeoutMs, isStream };
+  const rules = sender.contracts.get(subject);
+  return { subject, pattern, data: record === undefined ? data : record.data, headers, timeoutMs, isStream, rules };
 }
 
 function readOptions(options: StanSendOptions | undefined, owner: string): StanSendOptions {

@@ -4,9 +4,17 @@ import type { Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientProxyFactory, NatsRecordBuilder, RpcException, Transport } from '@nestjs/microservices';
 import type { NatsContext } from '@nestjs/microservices';
-import { ServerStan, ServiceError, STAN_TRANSPORT } from 'nestjs-stan';
+import {
+  defineRequests,
+  InvalidReplyError,
+  InvalidRequestError,
+  ServerStan,
+  ServiceError,
+  STAN_TRANSPORT,
+} from 'nestjs-stan';
 import { firstValueFrom, of } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
+import { z } from 'zod';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -74,6 +82,36 @@ contract(
       t.only('nack', 'passes headers', async () => {
         const ask = await start(fresh('price'));
         expect(await ask(new NatsRecordBuilder('tenant').setHeaders({ 'x-tenant': 'eu' }).build())).toEqual(['eu']);
+      });
+    });
+
+    describe('with a contract', () => {
+      const definition = { request: z.object({ seat: z.string() }), reply: z.object({ cents: z.number() }) };
+      const getPrice = ({ seat }: { seat: string }) => ({ cents: seat === 'A1' ? 4_500 : 'free' });
+
+      it("validates the requests to Nest's server, and its replies", async () => {
+        const [subject, handler] = [fresh('price'), vi.fn(getPrice)];
+        await startNestApp([createResponder(subject, handler)]);
+        const client = await t.client({ requests: defineRequests({ [subject]: definition }) });
+        await expect(client.sendAsync(subject, { seat: 1 })).rejects.toBeInstanceOf(InvalidRequestError);
+        await expect(client.sendAsync(subject, { seat: 'Z9' })).rejects.toBeInstanceOf(InvalidReplyError);
+        expect(await client.sendAsync(subject, { seat: 'A1' })).toEqual({ cents: 4_500 });
+        expect(handler).toHaveBeenCalledTimes(2);
+      });
+
+      it("gives Nest's client and a plain client the reply, or the code and the fields of an error", async () => {
+        const subject = fresh('price');
+        const controllers = [
+          createResponder(subject, getPrice, { contract: defineRequests({ [subject]: definition }) }),
+        ];
+        await t.app({ controllers, server: { answerRequests: true } });
+        const [client, plain] = [createNestClient(), await connectPlainClient()];
+        const ask = (seat: unknown) => firstValueFrom(client.send(subject, { seat }));
+        const err = { status: 'error', code: 'STAN_INVALID_REQUEST', subject, issues: [{ path: 'seat' }] };
+        expect(await ask('A1')).toEqual({ cents: 4_500 });
+        await expect(ask(1)).rejects.toMatchObject(err);
+        await expect(ask('Z9')).rejects.toMatchObject({ code: 'STAN_INVALID_REPLY', issues: [{ path: 'cents' }] });
+        expect((await plain.request(subject, '{"seat":1}', { timeout: 10_000 })).json()).toMatchObject({ err });
       });
     });
 

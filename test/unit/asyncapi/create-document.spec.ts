@@ -1,7 +1,5 @@
 /* eslint-disable @typescript-eslint/no-extraneous-class -- modules without members */
 import 'reflect-metadata';
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { Controller, Module } from '@nestjs/common';
 import type { DynamicModule } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -25,17 +23,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import oldZod from 'zod/v3';
 import { checkInclusion } from '../../../lib/asyncapi/schema-inclusion.js';
-
-const specification = JSON.parse(
-  readFileSync(createRequire(import.meta.url).resolve('@asyncapi/specs/schemas/3.0.0.json'), 'utf8'),
-) as object;
-const validate = new Ajv({
-  strict: false,
-  meta: false,
-  validateSchema: false,
-  allErrors: true,
-  validateFormats: false,
-}).compile(specification);
+import { validateAsyncApi as validate } from '../../support/asyncapi.js';
 
 class Seat {
   @IsString()

@@ -153,6 +153,16 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: true,
     says: ['"price.get"', 'the connection was lost', 'may have run'],
   },
+  STAN_INVALID_REQUEST: {
+    error: new errors.InvalidRequestError('price.get', [{ path: 'seat', message: 'is missing' }], { cause }),
+    retryable: false,
+    says: ['"price.get"', 'seat: is missing', 'has not run'],
+  },
+  STAN_INVALID_REPLY: {
+    error: new errors.InvalidReplyError('price.get', [{ path: 'cents', message: 'is missing' }], { cause }),
+    retryable: false,
+    says: ['"price.get"', 'cents: is missing', 'has run'],
+  },
   STAN_SERVICE_ERROR: {
     error: new errors.ServiceError('payment.charge', { serviceCode: '402', description: 'declined\u001b', cause }),
     retryable: false,

@@ -1,0 +1,19 @@
+import { NatsContext } from '@nestjs/microservices';
+
+import type { CoreHeaders } from '../../core/driver/core-nats.js';
+import { exceptionsKey } from '../patches/request-exceptions.js';
+import { toHeaderMap } from './request-headers.js';
+
+/**
+ * The subject and headers of a handler's request. Injected by `@Ctx()`.
+ * @publicApi
+ */
+export class StanRequestContext extends NatsContext {
+  /** @internal */
+  [exceptionsKey]: Set<unknown> | undefined = undefined;
+
+  /** The first value of a header, or `undefined`. The name is case-insensitive. */
+  getHeader(name: string): string | undefined {
+    return toHeaderMap(this.getHeaders() as CoreHeaders | undefined).get(name.toLowerCase());
+  }
+}
