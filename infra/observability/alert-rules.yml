@@ -9,14 +9,58 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has no session ({{ $labels.client }})'
           description: 'It can neither receive nor publish events. Check that the broker is up and reachable.'
+      - alert: StanProblem
+        expr: max by (job, kind, subject) (stan_problems{kind!="paused"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has a problem of the kind {{ $labels.kind }}{{ with $labels.subject }} on {{ . }}{{ end }}'
+          description: 'Its health is degraded. The health check and nestjs-stan doctor give the cause and the fix.'
+      - alert: StanDoctorError
+        # This rule and the next two need nestjs-stan exporter.
+        expr: max by (job, rule) (stan_doctor_findings{severity="error"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'doctor reports {{ $labels.rule }}, with {{ $value | printf "%.0f" }} findings'
+          description: 'Events are lost or not handled. nestjs-stan doctor names the service and the fix.'
+      - alert: StanDoctorWarning
+        expr: max by (job, rule) (stan_doctor_findings{severity="warning"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'doctor reports {{ $labels.rule }}, with {{ $value | printf "%.0f" }} findings'
+          description: 'Events are likely to be lost or late. nestjs-stan doctor names the service and the fix.'
+      - alert: StanDoctorIncomplete
+        expr: min by (job) (stan_doctor_up) == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} cannot read the broker or a database, so findings may be missing'
+          description: 'Run nestjs-stan doctor with the flags of the exporter to see why.'
+      - alert: StanJobOverdue
+        # No run has succeeded since a due time that was over an hour ago; raise the offset for jobs that take longer.
+        # An instance knows only its own runs, so the ranges bridge deploys. 60 s allow for clocks that differ.
+        expr: >-
+          time() - (
+            max by (subject, handler) (max_over_time(stan_job_last_due_timestamp_seconds[1d] offset 1h))
+            > 60 + max by (subject, handler) (max_over_time(stan_job_last_success_timestamp_seconds[2d]))
+          ) < 86400
+          and on (subject, handler) stan_job_last_due_timestamp_seconds
+          unless on (subject) max_over_time(stan_problems{kind="paused"}[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.handler }} has not succeeded since it was due {{ $value | humanizeDuration }} ago'
+          description: 'The job hangs, fails or was not published. Run nestjs-stan doctor, and read the log of the service.'
       - alert: StanLagGrows
         expr: >-
           max by (job, subject, queue_group, durable) (stan_lag_events) > 1000
           and max by (job, subject, queue_group, durable) (deriv(stan_lag_events[15m])) > 0
+          unless min by (job, subject, queue_group, durable) (stan_durable_paused) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.queue_group }} falls behind on {{ $labels.subject }}: {{ $value }} events'
+          summary: '{{ $labels.queue_group }} falls behind on {{ $labels.subject }}: {{ $value | printf "%.0f" }} events'
           description: 'Events arrive faster than they are handled. Check handler duration and concurrency, or add instances.'
       - alert: StanDurableOffline
         expr: max by (job, subject, queue_group, durable) (stan_durable_offline) == 1
@@ -29,7 +73,7 @@ groups:
         expr: max by (job, subject, queue_group, durable) (increase(stan_lost_events_total[10m])) > 0
         labels: { severity: critical }
         annotations:
-          summary: '{{ $value }} events of {{ $labels.subject }} were dropped before {{ $labels.queue_group }} got them'
+          summary: '{{ $value | printf "%.0f" }} events of {{ $labels.subject }} were dropped before {{ $labels.queue_group }} got them'
           description: 'The limits of the channel dropped them. Raise max_msgs, max_bytes or max_age, or handle faster.'
       - alert: StanDeadLetters
         # The second part catches dead letters from before a new instance's first scrape: increase() needs two samples.
@@ -40,7 +84,7 @@ groups:
           ) > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.handler }} dead-lettered {{ $value }} events of {{ $labels.subject }}'
+          summary: '{{ $labels.handler }} dead-lettered {{ $value | printf "%.0f" }} events of {{ $labels.subject }}'
           description: 'nestjs-stan dead-letters list shows why; replay them once the cause is fixed.'
       - alert: StanHandlersFail
         expr: >-
@@ -61,28 +105,28 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.job }} cannot publish: {{ $value }} events are not known to be stored'
+          summary: '{{ $labels.job }} cannot publish: {{ $value | printf "%.0f" }} events are not known to be stored'
           description: 'Events published without the outbox are lost when the process exits.'
       - alert: StanVersionMissing
         expr: max by (job, stream) (stan_oldest_parked_seconds) > 300
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'an event of {{ $labels.stream }} has waited {{ $value }} s for an earlier version'
+          summary: 'an event of {{ $labels.stream }} has waited {{ $value | humanizeDuration }} for an earlier version'
           description: 'Replay the dead letter of the missing version, or skip it with StanParked.skip().'
       - alert: StanOutboxStalled
         expr: max by (job) (stan_outbox_oldest_seconds) > 300
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'an event has waited {{ $value }} s in the outbox of {{ $labels.job }}'
+          summary: 'an event has waited {{ $value | humanizeDuration }} in the outbox of {{ $labels.job }}'
           description: 'Nothing is lost, but other services are behind. Check the broker, and run nestjs-stan outbox list.'
       - alert: StanOutboxRefused
         expr: max by (job) (stan_outbox_events{state="refused"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: 'the broker refuses {{ $value }} events in the outbox of {{ $labels.job }}'
+          summary: 'the broker refuses {{ $value | printf "%.0f" }} events in the outbox of {{ $labels.job }}'
           description: 'They block later events of their keys. nestjs-stan outbox list shows why; fix the cause or discard them.'
       - alert: StanMonitoringDown
         expr: min by (job) (stan_monitoring_up) == 0

@@ -7,6 +7,8 @@ import { NotConnectedError, StanClosedError } from '../core/errors/connection.js
 import { InvalidOptionError } from '../core/errors/options.js';
 import { getQueriedCluster, serveFailingEvents } from '../core/instances/instance-query.js';
 import type { RunningInstance } from '../core/instances/instance-query.js';
+import { getStateSources } from '../core/observe/service-state.js';
+import type { ServiceState } from '../core/observe/service-state.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
@@ -99,6 +101,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       },
       hooks: () => this.getProcessingHooks(),
     });
+    getStateSources(this.options.telemetry)?.add(this);
     patchNest();
   }
 
@@ -144,6 +147,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    */
   async listen(callback: (error?: unknown) => void): Promise<void> {
     this.isListening = true;
+    getStateSources(this.options.telemetry)?.add(this);
     // Nest always passes extras, and a patched Nest has attached the server by now.
     this.diagnostics.isNestUnpatched = this.hasHandlerWithExtras && !this.isAttached();
     try {
@@ -172,6 +176,11 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       return { clientId, services: [], problems: problems.map((problem) => ({ ...problem, service: this.service })) };
     };
     serveFailingEvents(driver, getQueriedCluster(this.options.connection), describe, () => []);
+  }
+
+  /** For the metrics. @internal */
+  readState(): ServiceState {
+    return { problems: this.listServiceProblems(), handlers: this.opened?.listHandlerStates() ?? [] };
   }
 
   /** Everything that makes the health of this service `degraded`, except its lag. */
@@ -241,6 +250,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   close(): Promise<void> {
     if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.drain();
     this.isListening = false;
+    getStateSources(this.options.telemetry)?.delete(this);
     return this.closeOnce();
   }
 

@@ -1,9 +1,12 @@
+import { doctorRules } from '../../admin/doctor/rules.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { LostEvents } from '../../core/reports/lost-events.js';
 import type { Serverz } from '../../stan-monitoring/index.js';
+import type { DoctorResult } from './doctor-poll.js';
 
 /**
- * Renders broker metrics in the Prometheus text format: those of `StanMetrics`, and the `nss_*` metrics of the official
+ * Renders broker metrics in the Prometheus text format: those of `StanMetrics`, the findings of `doctor`, and the `nss_*` metrics of the official
  * exporter.
  */
 export class MetricsPage {
@@ -23,11 +26,12 @@ export class MetricsPage {
   }
 
   /** `channels` is `undefined` if the broker did not respond. */
-  write(channels: readonly ChannelInfo[] | undefined, server: Serverz | undefined): string {
+  write(channels: readonly ChannelInfo[] | undefined, server: Serverz | undefined, doctor?: DoctorResult): string {
     const text = new MetricsText();
     text.add('stan_monitoring_up', 'gauge', '1 while the server responds to monitoring requests.', [
       [{}, channels === undefined ? 0 : 1],
     ]);
+    if (doctor !== undefined) writeFindings(text, doctor);
     if (channels === undefined) return text.toString();
     this.observe(channels);
     text.add('stan_away', 'gauge', 'Streams and consumers that have no series because their servers are down.', [
@@ -44,7 +48,11 @@ export class MetricsPage {
     perDurable('stan_lag_events', 'Events still to be handled.', ({ total }) => total);
     perDurable('stan_unacked_events', 'Events that were sent and are not acked.', ({ unacked }) => unacked);
     perDurable('stan_lost_events', 'Dropped by limits and not yet passed over.', ({ lost }) => lost);
-    perDurable('stan_durable_offline', '1 while a durable has no connected member.', (one) => (one.isOffline ? 1 : 0));
+    const isPaused = createPauseCheck(doctor);
+    perDurable('stan_durable_offline', '1 while a durable has no connected member, and is not paused.', (one) =>
+      Number(one.isOffline && !isPaused(one)),
+    );
+    perDurable('stan_durable_paused', '1 while the subject is paused.', (one) => Number(isPaused(one)));
     text.add(
       'stan_lost_events_total',
       'counter',
@@ -111,6 +119,30 @@ function toLabels({ subject, queueGroup = '', durableName = '' }: Identity): Lab
 
 function toSeriesKey(identity: Identity): string {
   return JSON.stringify(Object.values(toLabels(identity)));
+}
+
+/** A pause closes the subscription, so only `doctor` can tell it from a service that is down. */
+function createPauseCheck(doctor: DoctorResult | undefined): (one: SubscriptionFacts) => boolean {
+  const rows = doctor?.subscriptions.filter(
+    ({ state, pause }) => state === 'paused' || (state === 'losing' && pause !== undefined),
+  );
+  const paused = new Set(rows?.map(({ subject, service }) => JSON.stringify([subject, service])));
+  return (one) => paused.has(JSON.stringify([one.subject, getServiceName(one)]));
+}
+
+function writeFindings(text: MetricsText, { findings, isComplete }: DoctorResult): void {
+  text.add('stan_doctor_up', 'gauge', '1 if the last run of doctor could read all its sources.', [
+    [{}, Number(isComplete)],
+  ]);
+  text.add(
+    'stan_doctor_findings',
+    'gauge',
+    'Findings of doctor, by rule.',
+    Object.entries(doctorRules).map(([rule, { severity }]) => [
+      { rule, severity },
+      findings.filter((finding) => finding.rule === rule).length,
+    ]),
+  );
 }
 
 /** Names, types and labels: prometheus-nats-exporter 0.8.0 collector/streaming.go, which later releases do not have. */

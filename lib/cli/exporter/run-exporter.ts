@@ -7,39 +7,55 @@ import { errorText } from '../../core/errors/describe.js';
 import { parseText } from '../../core/options/parse-settings.js';
 import type { ChannelInfo, ChannelSource, LagOf } from '../../core/reports/channel-info.js';
 import { findListedChannel, findSubscription } from '../../core/reports/channel-info.js';
+import { withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, isJetStream, createMonitoring, withChannels } from '../shared/connection.js';
+import type { DatabaseFlags } from '../shared/database.js';
 import { createProgram, onRun, runProgram } from '../shared/program.js';
+import { DoctorPoll } from './doctor-poll.js';
 import { MetricsPage } from './metrics-page.js';
 
 /** The polling interval between scrapes, for counting lost events. */
 const pollIntervalMs = 5_000;
 
-/** Runs `nestjs-stan exporter`: serves lag and server metrics until stopped, even while the services are down. */
+/** Runs `nestjs-stan exporter`: serves lag, findings and server metrics until stopped, even while the services are down. */
 export function runExporter(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Serves /metrics for Prometheus and /lag for KEDA, from a process of its own.';
-  const program = addConnectionFlags(createProgram('exporter', description, io), io).option(
-    '--listen <address>',
-    'port, or address and port, to serve on',
-    parseText,
-    '7777',
-  );
-  onRun(program, (flags: ConnectionFlags & { readonly listen: string }) =>
-    withChannels({ ...flags, staysOn: true }, io, async (channels) => {
-      const exporter = new Exporter(channels, flags);
-      const server = await listen(flags.listen, (url, response) => exporter.respond(url, response));
-      const timer = setInterval(() => void exporter.poll(), pollIntervalMs);
-      const { address, port } = server.address() as AddressInfo;
-      printMessage(io.stderr, `serving /metrics and /lag on ${address}:${port}`);
-      await io.untilStopped();
-      clearInterval(timer);
-      server.closeAllConnections();
-      await new Promise((resolve) => server.close(resolve));
-    }),
+  const program = addConnectionFlags(createProgram('exporter', description, io), io)
+    .option('--listen <address>', 'port, or address and port, to serve on', parseText, '7777')
+    .option(
+      '--database <url>',
+      'also check the outbox and parked events in this Postgres or MongoDB database',
+      parseText,
+    )
+    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan');
+  onRun(program, ({ clientId, ...flags }: ExporterFlags) =>
+    withChannels({ ...flags, ...(clientId !== undefined && { clientId }), staysOn: true }, io, (channels) =>
+      // On STAN a given client id would clash with another replica. The default limits bound the index of dead letters.
+      withAdmin(flags, io, (admin) => serve(channels, new DoctorPoll(admin), flags, io), { limits: {} }),
+    ),
   );
   return runProgram(program, argv, io);
+}
+
+interface ExporterFlags extends ConnectionFlags, Partial<DatabaseFlags> {
+  readonly listen: string;
+}
+
+async function serve(channels: ChannelSource, doctor: DoctorPoll, flags: ExporterFlags, io: CliIo): Promise<void> {
+  const exporter = new Exporter(channels, doctor, flags);
+  const server = await listen(flags.listen, (url, response) => exporter.respond(url, response));
+  const timer = setInterval(() => void exporter.poll(), pollIntervalMs);
+  doctor.start();
+  const { address, port } = server.address() as AddressInfo;
+  printMessage(io.stderr, `serving /metrics and /lag on ${address}:${port}`);
+  await io.untilStopped();
+  clearInterval(timer);
+  doctor.stop();
+  server.closeAllConnections();
+  await new Promise((resolve) => server.close(resolve));
 }
 
 class Exporter {
@@ -48,6 +64,7 @@ class Exporter {
 
   constructor(
     private readonly channels: ChannelSource,
+    private readonly doctor: DoctorPoll,
     private readonly flags: ConnectionFlags,
   ) {}
 
@@ -73,7 +90,7 @@ class Exporter {
           .serverz()
           .catch(() => undefined);
     response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' });
-    response.end(this.page.write(channels, server));
+    response.end(this.page.write(channels, server, this.doctor.latest));
   }
 
   /** An unknown name must not report a lag of 0, or the service would be scaled to zero. */

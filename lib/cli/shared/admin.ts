@@ -48,14 +48,16 @@ export function printWarnings(io: CliIo, warnings: readonly string[]): void {
 
 /** Reports the sources that could not be read. Returns true if the command should fail because of one. */
 export function printUnavailable(io: CliIo, unavailable: readonly UnavailableSource[]): boolean {
-  // A role that was set up to monitor only the outbox is not a failure.
-  const isError = ({ source, isForbidden }: UnavailableSource): boolean =>
-    source !== 'stream' && !(source === 'parked' && isForbidden === true);
   for (const one of unavailable) {
     const { source, name, message } = one;
     const text = source === 'parked' ? `left out: parked events (${message})` : message;
-    if (isError(one)) printMessage(io.stderr, `error: ${text}`);
+    if (isFailure(one)) printMessage(io.stderr, `error: ${text}`);
     else printMessage(io.stderr, source === 'stream' ? describeLeftOut(name) : text);
   }
-  return unavailable.some(isError);
+  return unavailable.some(isFailure);
+}
+
+/** A stream that is down is a finding, and a role may have been set up to monitor only the outbox. */
+export function isFailure({ source, isForbidden }: UnavailableSource): boolean {
+  return source !== 'stream' && !(source === 'parked' && isForbidden === true);
 }

@@ -13,8 +13,14 @@ import type { CronSchedule } from './cron-schedule.js';
 export class CronChannel {
   /** The transactions for one due time that have not ended. */
   private open = { dueAt: '', count: 0 };
+  private skipped = { lastMs: NaN, count: 0 };
 
   constructor(private readonly setup: CronChannelSetup) {}
+
+  /** The due times that were skipped because the previous run had not ended. */
+  get skippedCount(): number {
+    return this.skipped.count;
+  }
 
   /** The time up to which this schedule has been published; `undefined` if it is new or has changed. */
   async readPosition(): Promise<number | undefined> {
@@ -36,6 +42,7 @@ export class CronChannel {
     if (!(await isMissing())) return;
     assertCurrent();
     if (isOverlap) {
+      if (this.skipped.lastMs !== dueMs) this.skipped = { lastMs: dueMs, count: this.skipped.count + 1 };
       warn(`skipped the run of "${subject}" at ${dueAt}, because the previous run had not ended`);
       return;
     }

@@ -23,6 +23,7 @@ export class CronPublisher {
   /** Attempts within their time limit. One that hangs does not block a later due time. */
   private readonly attempts = new Map<number | 'unknown', Promise<void>>();
   private publishedMs = -Infinity;
+  private lastDueAtMs = 0;
   private checkedAtMs = Infinity;
   private isStopped = false;
 
@@ -35,6 +36,10 @@ export class CronPublisher {
     const { schedule, clock } = this.setup;
     const nextDueAt = new Date(schedule.next(clock.epochMs())).toISOString();
     return { expression: schedule.expression, timeZone: schedule.timeZone, nextDueAt };
+  }
+
+  get stats(): { readonly lastDueAtMs: number; readonly skippedCount: number } {
+    return { lastDueAtMs: this.lastDueAtMs, skippedCount: this.channel.skippedCount };
   }
 
   start(): void {
@@ -78,6 +83,7 @@ export class CronPublisher {
     // The clock of a test stops for every timer, so a paused schedule has none.
     if (this.timer === undefined && !isPaused()) this.startTimer();
     const { pending } = this;
+    if (typeof pending === 'number' && !isPaused()) this.lastDueAtMs = pending;
     // Health already shows a pause and a lost connection.
     if (isPaused() || !driver.isReady()) problems.clear(this);
     else if (pending !== undefined && !this.attempts.has(pending)) this.attempts.set(pending, this.attempt(pending));

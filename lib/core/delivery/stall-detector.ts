@@ -96,6 +96,12 @@ export class StallDetector {
     return [...hanging.map(describeHanging), ...failed.map(describeFailed)];
   }
 
+  /** The events that wait in a backoff. Those that are due are left out, since another instance may have them by now. */
+  countDeferred(): number {
+    const nowMs = this.setup.clock.nowMs();
+    return this.table.listFailed().filter(({ failure: { atMs, deferMs = 0 } }) => atMs + deferMs > nowMs).length;
+  }
+
   /** An operator can still give up a long run that is no stall. */
   private findStalledRuns(): HangingRun[] {
     const isOwnCode = ({ run }: HangingRun): boolean => run !== undefined && run.waitsFor === undefined;

@@ -4,6 +4,7 @@ import { CronSchedule } from '../../core/cron/cron-schedule.js';
 import { StoredSchedules } from '../../core/cron/stored-schedules.js';
 import { printable } from '../../core/errors/printable.js';
 import { getQueriedCluster, queryInstances } from '../../core/instances/instance-query.js';
+import type { JobState } from '../../core/observe/service-state.js';
 import { assertKnownNames } from '../../core/options/read-options.js';
 import { ownSubscriptions } from '../../core/reports/channel-info.js';
 import { listReportedSchedules } from '../../core/reports/handler-timing.js';
@@ -17,6 +18,7 @@ import type { ServerContext } from './handler-subscription.js';
 export class CronJobs {
   private readonly publishers = new Map<SubscribableHandler, CronPublisher>();
   private readonly stored = new Map<string, StoredSchedules>();
+  private readonly succeededAtMs = new Map<SubscribableHandler, number>();
   private isStopped = false;
 
   constructor(
@@ -80,6 +82,17 @@ export class CronJobs {
 
   getInfo(handler: SubscribableHandler): CronInfo | undefined {
     return this.publishers.get(handler)?.info;
+  }
+
+  recordSuccess(handler: SubscribableHandler): void {
+    this.succeededAtMs.set(handler, this.context.clock.epochMs());
+  }
+
+  /** A job whose schedule is switched off here still runs when another process publishes it. */
+  getState(handler: SubscribableHandler): JobState | undefined {
+    if (handler.cron === undefined) return undefined;
+    const { lastDueAtMs = 0, skippedCount = 0 } = this.publishers.get(handler)?.stats ?? {};
+    return { lastSuccessAtMs: this.succeededAtMs.get(handler) ?? 0, lastDueAtMs, skippedCount };
   }
 
   /** Publishes what is due now. Never rejects. */

@@ -26,6 +26,7 @@ import type { ReplayInbox } from '../handlers/replay-inbox.js';
 import type { Replay } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
 import { logLine } from '../log/log.js';
+import type { CronJobs } from './cron-jobs.js';
 import { HandlerSubscription, toProblemOwner } from './handler-subscription.js';
 import type { ServerContext, Subscribed } from './handler-subscription.js';
 import { WaitingStreams } from './waiting-streams.js';
@@ -49,6 +50,7 @@ export class HandlerFactory {
     private readonly runner: HandlerRunner,
     private readonly problems: ProblemRegistry,
     private readonly publisher: DeadLetterPublisher,
+    private readonly cronJobs: Pick<CronJobs, 'recordSuccess'>,
   ) {
     const { options, events } = context;
     this.waiting = new WaitingStreams(context, problems);
@@ -87,8 +89,10 @@ export class HandlerFactory {
         typeof rateLimit === 'object' ? this.waiting.createRate(handler, rateLimit.perSecond) : quotas.get(rateLimit);
       const limits = [quota, connections].filter((limit) => limit !== undefined);
       const { allowsLongRuns = false } = this.context.driver;
+      const common = this.createPipelineSetup(handler, observed.observer);
       const setup: DeliveryPipelineSetup = {
-        ...this.createPipelineSetup(handler, observed.observer),
+        ...common,
+        ...(handler.cron !== undefined && this.observeJob(handler, common.emit)),
         ...this.waiting.createSetup(handler),
         limits: limits.length === 0 ? undefined : limits,
         allowsLongRuns,
@@ -145,6 +149,19 @@ export class HandlerFactory {
       quotas.set(name, new Quota({ name, limiter, clock, problems: this.problems, owner, log: events.log }));
     }
     return quotas;
+  }
+
+  private observeJob(
+    handler: SubscribableHandler,
+    emit: DeliveryPipelineSetup['emit'],
+  ): Pick<DeliveryPipelineSetup, 'emit' | 'hasListeners'> {
+    return {
+      emit: (event) => {
+        if (event.type === 'handled') this.cronJobs.recordSuccess(handler);
+        emit(event);
+      },
+      hasListeners: () => true,
+    };
   }
 
   private createPipelineSetup(

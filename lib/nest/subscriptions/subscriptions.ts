@@ -10,6 +10,7 @@ import { InvalidOptionError } from '../../core/errors/options.js';
 import { resumeCommand } from '../../core/errors/shell-command.js';
 import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
 import type { StanPause } from '../../core/instances/pauses.js';
+import type { HandlerState } from '../../core/observe/service-state.js';
 import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
@@ -70,7 +71,7 @@ export class Subscriptions {
     this.startup = new Startup(context, this.problems);
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     this.publisher = new DeadLetterPublisher(driver, publish);
-    this.factory = new HandlerFactory(context, runner, this.problems, this.publisher);
+    this.factory = new HandlerFactory(context, runner, this.problems, this.publisher, this.cronJobs);
     const onResumeFailure = (error: unknown): void => events.log.failed('resuming after a pause', error);
     const channel =
       control === undefined
@@ -137,6 +138,15 @@ export class Subscriptions {
       );
       return owner === undefined || other !== undefined ? problem : { ...problem, ...toProblemOwner(owner) };
     });
+  }
+
+  listHandlerStates(): HandlerState[] {
+    return [...this.handlers].map(([handler, { pipeline }]) => ({
+      subject: handler.subject,
+      handler: handler.name,
+      backoffCount: pipeline.stalls.countDeferred(),
+      job: this.cronJobs.getState(handler),
+    }));
   }
 
   /** See `ServerStan.load()`. */

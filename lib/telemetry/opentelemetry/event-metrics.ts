@@ -1,6 +1,7 @@
 import type { Attributes, Counter, Histogram, MeterProvider } from '@opentelemetry/api';
 
 import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publish.js';
+import type { StateSource } from '../../core/observe/service-state.js';
 import type {
   HandleAbout,
   HandleOutcome,
@@ -12,9 +13,12 @@ import { systemClock } from '../../core/util/clock.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 import { onSettled } from './event-tracing.js';
+import { observeState } from './state-metrics.js';
 
 /** Wraps the tracing, and adds the messaging metrics of the semantic conventions. */
 export class EventMetrics implements StanTelemetry {
+  /** See `getStateSources()`. */
+  readonly stateSources = new Set<StateSource>();
   private readonly operationDuration: Histogram;
   private readonly sent: Counter;
   private readonly consumed: Counter;
@@ -45,6 +49,7 @@ export class EventMetrics implements StanTelemetry {
       description: 'Duration of a run of a handler.',
       ...duration,
     });
+    observeState(meter, this.stateSources);
   }
 
   publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {

@@ -65,10 +65,13 @@ export class LagCollector {
     // On JetStream one stream may be unavailable; the others keep their series.
     const results = await Promise.allSettled(requests);
     reset(gauges);
+    const pauses = new Map(
+      this.servers.map((server) => [server, server.listProblems().filter(({ kind }) => kind === 'paused')]),
+    );
     for (const result of results) {
       if (result.status === 'rejected' || result.value.lag === undefined) continue;
       const { server, lag } = result.value;
-      setGauges(gauges, lag);
+      setGauges(gauges, lag, pauses.get(server)?.some(({ subject }) => subject === lag.subject) === true);
       server.reportLag(lag);
     }
     gauges.monitoringUp.set(results.every(({ status }) => status === 'fulfilled') ? 1 : 0);
@@ -82,18 +85,19 @@ export class LagCollector {
   }
 }
 
-type LagGauges = Pick<MetricSet, 'lag' | 'unacked' | 'lost' | 'offline' | 'monitoringUp'>;
+type LagGauges = Pick<MetricSet, 'lag' | 'unacked' | 'lost' | 'offline' | 'durablePaused' | 'monitoringUp'>;
 
-function reset({ lag, unacked, lost, offline }: LagGauges): void {
-  for (const gauge of [lag, unacked, lost, offline]) gauge.reset();
+function reset({ lag, unacked, lost, offline, durablePaused }: LagGauges): void {
+  for (const gauge of [lag, unacked, lost, offline, durablePaused]) gauge.reset();
 }
 
-function setGauges(gauges: LagGauges, lag: SubscriptionLag): void {
+function setGauges(gauges: LagGauges, lag: SubscriptionLag, isPaused: boolean): void {
   const labels = toLabels(lag);
   gauges.lag.set(labels, lag.total);
   gauges.unacked.set(labels, lag.unacked);
   gauges.lost.set(labels, lag.lost);
-  gauges.offline.set(labels, lag.isOffline ? 1 : 0);
+  gauges.offline.set(labels, lag.isOffline && !isPaused ? 1 : 0);
+  gauges.durablePaused.set(labels, isPaused ? 1 : 0);
 }
 
 /** Identifies a subscription. The client id is left out, since it would create a new series at each start. */

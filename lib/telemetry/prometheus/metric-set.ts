@@ -2,6 +2,8 @@ import { Counter, Gauge, Histogram } from 'prom-client';
 import type { Aggregator, Registry } from 'prom-client';
 
 import type { DeliverySkippedEvent } from '../../core/delivery/delivery-event.js';
+import { stateDescriptions } from '../state-series.js';
+import type { StateMetric } from '../state-series.js';
 
 /**
  * The names, help texts and labels of all metrics. No label holds a client id or an event id, whose cardinality is
@@ -27,6 +29,7 @@ export class MetricSet {
   readonly lost;
   readonly lostTotal;
   readonly offline;
+  readonly durablePaused;
   readonly monitoringUp;
   readonly parkedEvents;
   readonly oldestParked;
@@ -34,11 +37,12 @@ export class MetricSet {
   readonly outboxOldest;
   readonly lanes;
   readonly paused;
+  readonly state: Readonly<Record<StateMetric, Gauge | Counter>>;
   private readonly names: string[] = [];
 
   constructor(
     private readonly config: MetricConfig,
-    { handlers, load, lag, lost, parked, outbox }: Collectors,
+    { handlers, load, lag, lost, parked, outbox, state }: Collectors,
   ) {
     this.handled = this.counter(
       'handled_total',
@@ -116,7 +120,14 @@ export class MetricSet {
       // All workers of a `node:cluster` see the same server.
       aggregator: 'max',
     });
-    this.offline = this.gauge('durable_offline', '1 while a durable has no connected member', lagLabels, lag, 'max');
+    this.offline = this.gauge(
+      'durable_offline',
+      '1 while a durable has no connected member, and is not paused',
+      lagLabels,
+      lag,
+      'max',
+    );
+    this.durablePaused = this.gauge('durable_paused', '1 while the subject is paused', lagLabels, lag, 'min');
     this.lanes = this.gauge('lanes', 'Lanes that hold an event or wait for a redelivery', handlerLabels, load, 'sum');
     this.paused = this.gauge('paused', 'Paused subscriptions', handlerLabels, load, 'sum');
     this.parkedEvents = this.gauge(
@@ -148,6 +159,20 @@ export class MetricSet {
       'max',
     );
     this.monitoringUp = this.gauge('monitoring_up', '1 while the monitoring port responds', [], lag, 'min');
+    const { problems, backoff, lastSuccess, lastDue, skippedRuns } = stateDescriptions;
+    this.state = {
+      problems: this.gauge<string>('problems', problems, ['kind', 'subject'], state, 'max'),
+      backoff: this.gauge<string>('backoff_events', backoff, handlerLabels, state, 'sum'),
+      lastSuccess: this.gauge<string>('job_last_success_timestamp_seconds', lastSuccess, handlerLabels, state, 'max'),
+      lastDue: this.gauge<string>('job_last_due_timestamp_seconds', lastDue, handlerLabels, state, 'max'),
+      skippedRuns: new Counter<string>({
+        ...this.basics('job_skipped_runs_total', skippedRuns),
+        labelNames: [...handlerLabels],
+        collect: state,
+        // Every worker skips the same due times.
+        aggregator: 'max',
+      }),
+    };
   }
 
   /** Removes all metrics from the registry. */
@@ -217,6 +242,7 @@ export interface Collectors {
   readonly lost: (counter: Counter<(typeof lagLabels)[number]>) => Promise<void>;
   readonly parked: () => Promise<void>;
   readonly outbox: () => Promise<void>;
+  readonly state: () => Promise<void>;
 }
 
 export type HandlerLabels = Readonly<Record<(typeof handlerLabels)[number], string>>;

@@ -11,6 +11,8 @@ import { isDoneWithin } from '../../core/util/clock.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
+import { StateSeries } from '../state-series.js';
+import type { StateMetric } from '../state-series.js';
 import { LagCollector } from './lag-collector.js';
 import { MetricSet } from './metric-set.js';
 import type { HandledOutcome, HandlerLabels } from './metric-set.js';
@@ -34,6 +36,7 @@ export class StanMetrics {
   private readonly clients: readonly ClientStan[];
   private readonly statuses = new Map<string, StanStatus>();
   private readonly undo: (() => void)[] = [];
+  private stateInFlight: Promise<void> | undefined;
   private parkedInFlight: Promise<void> | undefined;
 
   constructor(options: StanMetricsOptions) {
@@ -47,6 +50,9 @@ export class StanMetrics {
       });
     const lags = new LagCollector(lag, this.servers);
     const outbox = new OutboxCollector(options.outbox);
+    const publishers = [...this.clients, ...toArray(options.outbox ?? [])];
+    const readState = () => ({ problems: publishers.flatMap((one) => one.listProblems()), handlers: [] });
+    const state = new StateSeries([...this.servers, { readState }]);
     this.set = new MetricSet(
       { registry, prefix, buckets },
       {
@@ -56,6 +62,7 @@ export class StanMetrics {
         lost: (counter) => lags.collectLost(counter, this.set),
         parked: () => this.collectParked(),
         outbox: () => outbox.collect(this.set),
+        state: () => this.collectState(state),
       },
     );
     this.servers.forEach((one, index) => this.watchServer(one, toClientLabel('server', index)));
@@ -145,6 +152,19 @@ export class StanMetrics {
     publishResent.inc({ subject }, receipt === undefined ? 0 : receipt.attempts - 1);
   }
 
+  /** All metrics of the state share one reading per scrape. */
+  private collectState(state: StateSeries): Promise<void> {
+    this.stateInFlight ??= Promise.resolve().then(() => {
+      this.stateInFlight = undefined;
+      for (const [name, series] of Object.entries(state.read())) {
+        const metric = this.set.state[name as StateMetric];
+        metric.reset();
+        for (const { labels, value } of series) metric.inc(labels, value);
+      }
+    });
+    return this.stateInFlight;
+  }
+
   /** Both gauges share one query per scrape. */
   private collectParked(): Promise<void> {
     this.parkedInFlight ??= this.readParked().finally(() => (this.parkedInFlight = undefined));
@@ -169,7 +189,7 @@ export class StanMetrics {
   private readLoad(): void {
     const { handlersRunning, deliveriesWaiting, concurrency, lanes, paused } = this.set;
     const { publishPending, publishPendingBytes, sessionUp } = this.set;
-    for (const gauge of [handlersRunning, deliveriesWaiting, concurrency, lanes, paused]) gauge.reset();
+    for (const gauge of [handlersRunning, deliveriesWaiting, concurrency, lanes, paused, sessionUp]) gauge.reset();
     for (const { subject, handler, ...load } of this.servers.flatMap((server) => server.subscriptions())) {
       handlersRunning.inc({ subject, handler }, load.running);
       deliveriesWaiting.inc({ subject, handler }, load.waiting);
@@ -183,7 +203,8 @@ export class StanMetrics {
       publishPendingBytes.set({ client: toClientLabel('client', index) }, bytes);
     });
     const names = [
-      ...this.servers.map((_, index) => toClientLabel('server', index)),
+      // The server of a service that only publishes never connects.
+      ...this.servers.flatMap((server, index) => (server.isUsed() ? toClientLabel('server', index) : [])),
       ...this.clients.map((_, index) => toClientLabel('client', index)),
     ];
     for (const client of names) sessionUp.set({ client }, this.statuses.get(client) === 'connected' ? 1 : 0);

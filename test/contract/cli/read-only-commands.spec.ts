@@ -166,6 +166,22 @@ contract('read-only commands', (t) => {
       expect(JSON.parse((await get(`/lag?channel=${subject}&durable=orders`)).text)).toMatchObject({ lag: 3 });
       expect(await get(`/lag?channel=${subject}&durable=ordres`)).toMatchObject({ status: 404 });
       expect(await get('/lag')).toMatchObject({ status: 400 });
+      await t.eventually(async () =>
+        expect((await get('/metrics')).text).toMatch(/^stan_doctor_findings\{rule="offline",severity="error"\} [1-9]/m),
+      );
+      expect(await stop()).toBe(0);
+    });
+
+    it('reports a paused durable as paused, not as offline', async () => {
+      const subject = fresh('ticket');
+      const { server } = await t.app({ controllers: [listenerFor(subject, durableQueue('mail'), () => undefined)] });
+      await server.pause({ subject });
+      const { get, stop } = await exporter();
+      const labels = `{subject="${subject}",queue_group="mail",durable="mail"}`;
+      const lines = [`stan_durable_offline${labels} 0`, `stan_durable_paused${labels} 1`];
+      await t.eventually(async () =>
+        expect((await get('/metrics')).text.split('\n')).toEqual(expect.arrayContaining(lines)),
+      );
       expect(await stop()).toBe(0);
     });
   });

@@ -1,9 +1,10 @@
-import { MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics';
+import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { NonRetriableException, durableQueue } from 'nestjs-stan';
 import { openTelemetry } from 'nestjs-stan/opentelemetry';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor } from '../../support/contract.js';
+import { OnDemandReader } from '../../support/exported-metrics.js';
 import { fresh } from '../../support/fresh.js';
 
 /** A reader that collects on demand. */
@@ -39,6 +40,7 @@ contract('OpenTelemetry metrics', (t) => {
       'messaging.client.operation.duration',
       'messaging.client.sent.messages',
       'messaging.process.duration',
+      'stan.backoff.events',
     ]);
     const serverAttributes = { 'server.address': '127.0.0.1', 'server.port': t.broker.port };
     const common = {
@@ -126,16 +128,6 @@ function expectPoints(
 
 function sum(metric: Metric | undefined): number {
   return metric?.points.reduce((total, { count }) => total + count, 0) ?? 0;
-}
-
-class OnDemandReader extends MetricReader {
-  protected onForceFlush(): Promise<void> {
-    return Promise.resolve();
-  }
-
-  protected onShutdown(): Promise<void> {
-    return Promise.resolve();
-  }
 }
 
 function recordMetrics(): { provider: MeterProvider; read(): Promise<Record<string, Metric>> } {

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
+import { problemKinds } from '../../../lib/core/reports/problems.js';
 
 const rulesFile = join(import.meta.dirname, '../../../infra/observability/alert-rules.yml');
 const alerts = parse(readFileSync(rulesFile, 'utf8')).groups.flatMap(({ rules }) => rules);
@@ -14,16 +15,46 @@ const handler = (outcome) =>
 const session = 'stan_session_up{job="orders",instance="orders-0",client="server"}';
 const published = 'stan_published_total{job="tickets",subject="ticket:created",outcome="failed"}';
 const parked = 'stan_oldest_parked_seconds{job="orders",stream="ticket"}';
+const problem = (kind) => `stan_problems{job="orders",kind="${kind}",subject="ticket:created"}`;
+const finding = (severity) => `stan_doctor_findings{job="exporter",rule="a-rule",severity="${severity}"}`;
+const job = (name, instance) =>
+  `stan_job_last_${name}_timestamp_seconds{subject="ticket:created",handler="Jobs.run",instance="${instance}"}`;
+/** Due at minute 10. */
+const dueJob = { [job('due', 'a')]: '0x9 600x90', [job('success', 'a')]: '0x100' };
 
 /**
  * For each alert, series that must fire it and similar ones that must not. One value per minute, in promtool notation.
  */
 const states = {
   StanSessionDown: { fires: { [session]: '1 0x40' }, silent: { [session]: '1x38 0 1x4' } },
+  StanProblem: {
+    fires: { [problem('stall')]: '_x30 1x10' },
+    silent: { [problem('startup')]: '_x36 1x4' },
+    silentInPause: { [problem('paused')]: '1x40' },
+  },
+  StanDoctorError: { fires: { [finding('error')]: '0x30 1x10' }, silent: { [finding('error')]: '0x36 1x4' } },
+  StanDoctorWarning: { fires: { [finding('warning')]: '0x20 1x20' }, silent: { [finding('info')]: '1x40' } },
+  StanDoctorIncomplete: { fires: { stan_doctor_up: '1 0x40' }, silent: { stan_doctor_up: '1x32 0x8' } },
+  StanJobOverdue: {
+    atMinute: 90,
+    fires: dueJob,
+    firesAfterDeploy: {
+      [job('due', 'a')]: '0x9 600x5',
+      [job('success', 'a')]: '0x15',
+      [job('due', 'b')]: '_x15 0x80',
+      [job('success', 'b')]: '_x15 0x80',
+    },
+    silentWhileRunning: { ...dueJob, [job('due', 'a')]: '0x39 2400x60' },
+    silentIfRunByStoppedInstance: { ...dueJob, [job('success', 'b')]: '0x10 610x3' },
+    silentIfClocksDiffer: { ...dueJob, [job('success', 'b')]: '0x10 599x90' },
+    silentIfRemoved: { [job('due', 'a')]: '0x9 600x5', [job('success', 'a')]: '0x15' },
+    silentInPause: { ...dueJob, [problem('paused')]: '_x9 1x90' },
+  },
   StanLagGrows: {
     fires: { [`stan_lag_events${subscription}`]: '0+200x40' },
     // A large but shrinking backlog.
     silent: { [`stan_lag_events${subscription}`]: '9000-100x40' },
+    silentInPause: { [`stan_lag_events${subscription}`]: '0+200x40', [`stan_durable_paused${subscription}`]: '1x40' },
   },
   StanDurableOffline: {
     fires: { [`stan_durable_offline${subscription}`]: '0 1x40' },
@@ -62,16 +93,60 @@ const states = {
 };
 
 describe.skipIf(!hasPromtool())('the alert rules (needs promtool, from the prometheus package)', () => {
-  it.each(Object.entries(states))('%s fires on its condition, and stays silent on a similar one', (alert, state) => {
-    expect(problemOf(alert, state.fires, { fires: true })).toBe('');
-    if (state.firesAtStart !== undefined) expect(problemOf(alert, state.firesAtStart, { fires: true })).toBe('');
-    expect(problemOf(alert, state.silent, { fires: false })).toBe('');
+  it('fire on their condition, and stay silent on a similar one', () => {
+    const tests = Object.entries(states).flatMap(([alert, { atMinute = 40, ...cases }]) =>
+      Object.entries(cases).map(([name, series]) => ({
+        name: `${alert}: ${name}`,
+        ...toInput(series),
+        promql_expr_test: [
+          {
+            expr: `count(ALERTS{alertname="${alert}",alertstate="firing"})`,
+            eval_time: `${atMinute}m`,
+            exp_samples: name.startsWith('fires') ? [{ labels: '{}', value: 1 }] : [],
+          },
+        ],
+      })),
+    );
+    expect(runPromtool(tests)).toBe('');
+  });
+
+  it('show rounded numbers', () => {
+    const expectSummary = (alertname, series, exp_labels, summary) => {
+      const { annotations } = alerts.find(({ alert }) => alert === alertname);
+      const exp_alerts = [{ exp_labels, exp_annotations: { ...annotations, summary } }];
+      return { ...toInput(series), alert_rule_test: [{ alertname, eval_time: '40m', exp_alerts }] };
+    };
+    const tests = [
+      expectSummary(
+        'StanVersionMissing',
+        { [parked]: '400.123x40' },
+        { job: 'orders', stream: 'ticket', severity: 'warning' },
+        'an event of ticket has waited 6m 40s for an earlier version',
+      ),
+      expectSummary(
+        'StanPublishesFail',
+        { [published]: '0+0.61x40' },
+        { job: 'tickets', severity: 'critical' },
+        'tickets cannot publish: 3 events are not known to be stored',
+      ),
+    ];
+    expect(runPromtool(tests)).toBe('');
   });
 });
 
 describe('the alert rules', () => {
   it('each have a test case', () => {
     expect(Object.keys(states).sort()).toEqual(alerts.map(({ alert }) => alert).sort());
+  });
+
+  it('format every number', () => {
+    expect(JSON.stringify(alerts)).not.toMatch(/\$value\s*}}/);
+  });
+
+  it('are explained in Troubleshooting, as is each kind of problem', () => {
+    const page = readFileSync(join(import.meta.dirname, '../../../docs/operations/troubleshooting.md'), 'utf8');
+    const names = [...alerts.map(({ alert }) => alert), ...problemKinds];
+    expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([]);
   });
 });
 
@@ -87,21 +162,14 @@ function hasPromtool() {
   }
 }
 
-/** Returns promtool's error if the alert is not in the expected state after 40 minutes of these series. */
-function problemOf(alert, series, { fires }) {
+function toInput(series) {
+  return { interval: '1m', input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })) };
+}
+
+/** Returns promtool's output if a test fails. */
+function runPromtool(tests) {
   const folder = mkdtempSync(join(tmpdir(), 'alert-rules-'));
-  const expr = `count(ALERTS{alertname="${alert}",alertstate="firing"})`;
-  const test = {
-    rule_files: [rulesFile],
-    evaluation_interval: '1m',
-    tests: [
-      {
-        interval: '1m',
-        input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })),
-        promql_expr_test: [{ expr, eval_time: '40m', exp_samples: fires ? [{ labels: '{}', value: 1 }] : [] }],
-      },
-    ],
-  };
+  const test = { rule_files: [rulesFile], evaluation_interval: '1m', tests };
   try {
     writeFileSync(join(folder, 'test.yml'), stringify(test));
     execFileSync('promtool', ['test', 'rules', join(folder, 'test.yml')], { encoding: 'utf8', stdio: 'pipe' });

@@ -2,6 +2,7 @@ import { parser } from '@prometheus-io/lezer-promql';
 import { Registry } from 'prom-client';
 import { describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
+import { MetricsPage } from '../../../lib/cli/exporter/metrics-page.js';
 import { StanMetrics } from '../../../lib/telemetry/prometheus/index.js';
 import { readInfra } from './manifests.js';
 
@@ -54,7 +55,7 @@ describe('the Grafana dashboard and alert rules of infra/observability', () => {
 /** Labels that Prometheus itself adds. */
 const fromPrometheus = ['job', 'instance', 'le'];
 
-/** The series of a real registry, with their labels. */
+/** The series of a real registry and of the exporter, with their labels. */
 function realMetrics(): Map<string, readonly string[]> {
   const registry = new Registry();
   const metrics = new StanMetrics({ registry });
@@ -65,7 +66,12 @@ function realMetrics(): Map<string, readonly string[]> {
       ? [[name, labelNames]]
       : ['bucket', 'sum', 'count'].map((part) => [`${name}_${part}`, [...labelNames, 'le']]),
   );
-  return new Map(series);
+  const page = new MetricsPage().write(undefined, undefined, { findings: [], subscriptions: [], isComplete: true });
+  const exported = [...page.matchAll(/^(stan_doctor\w+)(.*)/gm)].map(([, name, rest]) => [
+    name,
+    rest.match(/\w+(?==)/g) ?? [],
+  ]);
+  return new Map([...series, ...exported]);
 }
 
 function groupingsOf(query: string): string[] {
