@@ -22,6 +22,10 @@ const programs = [
     ...['large-dead-letters', 'recurring-events', 'backoff', 'nats-headers', 'failures', 'rate-limits'],
     ...['admin', 'postgres-store', 'mongodb-store', 'dashboard'],
   ].map((name) => ({ release: '604da4b', name })),
+  ...['retry-records', 'limits', 'schedules', 'requests', 'signal', 'dashboard'].map((name) => ({
+    release: '908cfbc',
+    name,
+  })),
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
