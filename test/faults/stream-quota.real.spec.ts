@@ -1,5 +1,6 @@
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
+import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { NonRetriableException } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { jetstream } from 'nestjs-stan/jetstream';
@@ -17,11 +18,14 @@ const startAccount = (limits: string) =>
     `accounts { SHOP { jetstream { ${limits} }, users: [{ user: shop, password: shop }] } }\nno_auth_user: shop`,
   );
 
-function startOrders(broker: Parameters<typeof startServiceApp>[0]) {
+function startOrders(broker: Parameters<typeof startServiceApp>[0], options: StanSubscriptionOptions = {}) {
   const fail = () => {
     throw new NonRetriableException('the price is missing');
   };
-  return startServiceApp(broker, { options: { service: 'orders' }, controllers: [listenerFor('placed', {}, fail)] });
+  return startServiceApp(broker, {
+    options: { service: 'orders' },
+    controllers: [listenerFor('placed', options, fail)],
+  });
 }
 
 describe("an account's stream quota", () => {
@@ -38,6 +42,33 @@ describe("an account's stream quota", () => {
     const problem = expect.stringMatching(/dead letters cannot be stored: .*"orders:dead".*maximum number of streams/);
     expect(server.problems()).toContainEqual(problem);
     expect(log).toContainEqual({ level: 'warn', text: problem });
+  });
+
+  it.each([
+    ['stream', 'max_streams: 5', undefined],
+    ['bytes', `max_file: ${350 * mebibyte}`, 100 * mebibyte],
+  ])(
+    'keeps its last %s for a published subject, unless a rate limit needs the waiting stream',
+    async (_, limits, maxBytes) => {
+      const driver = jetstream({ stream: { maxBytes } });
+      const { server, client, log } = await startOrders(
+        { ...(await startAccount(limits)), driver },
+        { backoffMs: [1_000] },
+      );
+      await client.emitAsync('shipped', 1);
+      expect(server.problems()).toEqual([]);
+      expect(log.filter(({ level }) => level === 'warn').map(({ text }) => text)).toEqual([
+        expect.stringMatching(/backoffMs counts every delivery.*last room.*raise the account's limits, or add \{/),
+      ]);
+      const limited = await startOrders({ ...(await startAccount(limits)), driver }, { rateLimit: { perSecond: 1 } });
+      expect(limited.server.problems()).toEqual([]);
+    },
+  );
+
+  it('goes to the optional waiting stream if a published subject still fits', async () => {
+    const { client, log } = await startOrders(await startAccount('max_streams: 6'), { backoffMs: [1_000] });
+    await client.emitAsync('shipped', 1);
+    expect(log.filter(({ level }) => level === 'warn')).toEqual([]);
   });
 
   it('is barely used by the streams for pauses and replays, and a restart does not raise their limits', async () => {

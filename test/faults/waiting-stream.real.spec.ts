@@ -94,6 +94,22 @@ describe('a user without a permission for the waiting stream', () => {
   });
 });
 
+it('rejects new records with a warning before a full stream drops any, and keeps its rate limit working', async () => {
+  const broker = { ...(await startNatsWithConfig('')), driver: jetstream({ stream: { maxBytes: 10_000 } }) };
+  const { server, client, log } = await startHooks(broker, { backoffMs: [3_600_000], rateLimit: { perSecond: 200 } });
+  let failures = 0;
+  server.on('handlerError', () => (failures += 1));
+  for (let id = 1; id <= 40; id += 1) await client.emitAsync('due', id);
+  await eventually(() => failures === 40);
+  const { admin } = openRetries(broker);
+  const sequences = (await admin.retries.list()).items.map(({ sequence }) => sequence);
+  expect(sequences).toContain(1);
+  expect(sequences.length).toBeLessThan(40);
+  expect(log.filter(({ level }) => level === 'warn').map(({ text }) => text)).toContainEqual(
+    expect.stringMatching(/retry record cannot be written.*"hooks_3a_waiting" is nearly full; raise its max_bytes/),
+  );
+});
+
 it('recreates a waiting stream that was deleted', async () => {
   const broker = await startNatsWithConfig('');
   const { client } = await startHooks(broker, { backoffMs: [3_600_000], rateLimit: { perSecond: 10 } });

@@ -135,22 +135,24 @@ export class Doctor {
       ]);
       return { ...state, pauses, stuck };
     };
-    const [services, queues, { delayed, count: delayedCount } = {}, schedules, growing, storage] = await Promise.all([
-      ofBroker(readServices),
-      inParallel(findDeadLetterChannels(channels), readConcurrency, (channel) =>
-        failures.attempt('dead-letters', channel.subject, () => this.readQueue(channel, channels, deadline)),
-      ),
-      failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
-      ofBroker(() => this.scheduleState.get(reuseMs, () => readSchedulesOfOffline(session, channels))),
-      ofBroker(async () => this.growth.findGrowing(await session.channels(), channels, readTime, instances)),
-      this.storageState
-        .get(reuseMs, () => this.storage.check(channels))
-        .catch((error: unknown) => ({ full: [], unchecked: `the storage: ${errorText(error)}` })),
-    ]);
+    const [services, queues, { count: delayedCount, ...delayed } = {}, schedules, growing, storage] = await Promise.all(
+      [
+        ofBroker(readServices),
+        inParallel(findDeadLetterChannels(channels), readConcurrency, (channel) =>
+          failures.attempt('dead-letters', channel.subject, () => this.readQueue(channel, channels, deadline)),
+        ),
+        failures.attempt('delayed', 'delayed events', () => this.delayedState.get(reuseMs, () => readDelayed(session))),
+        ofBroker(() => this.scheduleState.get(reuseMs, () => readSchedulesOfOffline(session, channels))),
+        ofBroker(async () => this.growth.findGrowing(await session.channels(), channels, readTime, instances)),
+        this.storageState
+          .get(reuseMs, () => this.storage.check(channels))
+          .catch((error: unknown) => ({ full: [], unchecked: `the storage: ${errorText(error)}` })),
+      ],
+    );
     return {
       server,
       pauses: new Map(),
-      delayed,
+      ...delayed,
       delayedCount,
       schedules,
       growing,

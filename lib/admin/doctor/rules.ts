@@ -1,13 +1,12 @@
-import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
-import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { formatBytes, formatCount, formatNumber } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
+import { ownStreams } from '../../drivers/jetstream/own-stream-table.js';
 import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';
-import { isControlSubject, isInternal, isToolReader } from '../shared/internal-subscriptions.js';
+import { isInternal, isToolReader } from '../shared/internal-subscriptions.js';
 import { Redactor } from '../shared/redactor.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
@@ -22,6 +21,16 @@ import {
   checkUnknownRelay,
   checkUnservedOutbox,
 } from './stores.js';
+import {
+  checkAgeLimits,
+  checkFullStorage,
+  checkMemoryStreams,
+  checkSingleReplicas,
+  checkUnlimitedStreams,
+  createPurposeFinder,
+  hasLimits,
+  oncePerStream,
+} from './streams.js';
 
 /** All findings: errors first, and the worst of each rule first. */
 export function examine(snapshot: Snapshot): Finding[] {
@@ -219,84 +228,51 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'warning',
     title: 'Channel nearly full',
     description: 'A channel uses 80 % of its limit of events or bytes.',
-    check: ({ channels }) =>
-      channels.flatMap((channel) => {
+    check: (snapshot) => {
+      const getPurpose = createPurposeFinder(snapshot);
+      return snapshot.channels.flatMap((channel) => {
         const { share, what, limit } = getUsage(channel);
+        const purpose = getPurpose(channel.subject);
+        const rejects = purpose === undefined ? undefined : ownStreams[purpose].rejects;
+        const effect =
+          rejects === undefined ? 'beyond it the oldest events are dropped, handled or not' : `${rejects} are rejected`;
         return when(share >= nearLimit, {
           subject: channel.subject,
           weight: share,
           finding: `${what}: ${percent(share)} of the limit`,
-          remedy: 'beyond it the oldest events are dropped, handled or not: raise the limit',
-          advice: `beyond it the oldest events are dropped, handled or not: raise ${limit}`,
+          remedy: `${effect}: raise the limit`,
+          advice: `${effect}: raise ${limit}`,
         });
-      }),
+      });
+    },
   },
 
   'memory-stream': {
     severity: 'info',
     title: 'Stream only in memory',
     description: 'A JetStream stream keeps its events in memory.',
-    check: ({ channels }) =>
-      oncePerStream(channels).flatMap(({ subject, stream = subject, isInMemory = false, replicas = 1 }) =>
-        when(isInMemory, {
-          subject,
-          finding: `its stream "${stream}" keeps events in memory`,
-          remedy: `a restart of ${replicas > 1 ? 'all its servers' : 'the server'} loses them: recreate it with file storage`,
-        }),
-      ),
+    check: checkMemoryStreams,
   },
 
   'single-replica': {
     severity: 'info',
     title: 'Single replica',
     description: 'A stream in a JetStream cluster has one replica.',
-    check: ({ channels }) =>
-      oncePerStream(channels).flatMap(({ subject, stream = subject, replicas }) =>
-        when(replicas === 1, {
-          subject,
-          finding: `its stream "${stream}" has one replica in a cluster`,
-          remedy: `it is unavailable while that server is down: ${formatShellCommand('nats stream edit', [stream], ['--replicas 3'])}`,
-          advice: 'it is unavailable while that server is down: give it three replicas',
-        }),
-      ),
+    check: checkSingleReplicas,
   },
 
   'no-limits': {
     severity: 'info',
     title: 'Streams without limits',
     description: 'JetStream streams keep every event, so they grow until the disk is full.',
-    check: ({ server, channels, deadLetters }) => {
-      const unlimited = oncePerStream(withoutOwnChannels(channels, deadLetters))
-        .filter((channel) => channel.isView !== true && !hasLimits(channel))
-        .sort((one, other) => (other.bytesPerDay ?? 0) - (one.bytesPerDay ?? 0));
-      const [fastest] = unlimited;
-      if (server !== undefined || fastest === undefined) return [];
-      const { subject, bytesPerDay } = fastest;
-      const growth = bytesPerDay === undefined ? '' : `, and grows by ${formatBytes(bytesPerDay)} a day`;
-      const others =
-        unlimited.length > 1
-          ? `; ${formatCount(unlimited.length - 1, 'more stream has', 'more streams have')} no limits`
-          : '';
-      const remedy = 'if old events may be dropped, give it a max_age or max_bytes before the disk is full';
-      return [{ subject, finding: `its stream keeps every event${growth}${others}`, remedy }];
-    },
+    check: checkUnlimitedStreams,
   },
 
   'storage-full': {
     severity: 'warning',
     title: 'Storage nearly full',
     description: 'A JetStream account or server uses 80 % of its storage.',
-    check: ({ storage, channels }) => {
-      const [largest] = oncePerStream(channels).sort((one, other) => other.bytes - one.bytes);
-      const start = largest === undefined ? '' : `, starting with the largest, "${largest.stream ?? largest.subject}"`;
-      return when(storage !== undefined && storage.full.length > 0, {
-        ...(largest !== undefined && { subject: largest.subject }),
-        finding: storage?.full.join('; ') ?? '',
-        remedy:
-          "once it is full, every publish is refused: raise the limit in the server's configuration, or give streams " +
-          `a max_age or max_bytes${start}`,
-      });
-    },
+    check: checkFullStorage,
   },
 
   'storage-unchecked': {
@@ -445,24 +421,8 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   'forgets-too-early': {
     severity: 'warning',
     title: 'Age limit too short',
-    description: 'An age limit deletes dead letters or pauses.',
-    check: ({ server, channels, deadLetters }) =>
-      channels.flatMap(({ subject, limits: { maxAgeMs }, maxIdleMs = 0 }) => {
-        if (!(isControlSubject(subject) || deadLetters.has(subject)) || (maxAgeMs <= 0 && maxIdleMs <= 0)) return [];
-        const what = deadLetters.has(subject) ? 'dead letters' : 'pauses';
-        return server === undefined
-          ? {
-              subject,
-              finding: `their stream deletes these ${what} after some time`,
-              remedy: 'give them a stream of their own, without max_age: nats stream edit <stream> --max-age=0s',
-              advice: 'give them a stream of their own, without max_age',
-            }
-          : {
-              subject,
-              finding: `the server deletes these ${what} after ${maxAgeMs > 0 ? 'some time (max_age)' : 'a time without use (max_inactivity)'}`,
-              remedy: 'exempt the channel: max_age and max_inactivity "0s" in store_limits of the server',
-            };
-      }),
+    description: 'An age limit deletes dead letters, pauses, schedules, retry records or delayed events.',
+    check: checkAgeLimits,
   },
 
   stalled: {
@@ -563,35 +523,6 @@ function checkDelayed(wanted: DelayedEventsProblem['kind']): Rule['check'] {
     );
 }
 
-/** Picks one channel per stream, preferring one with subscriptions, for findings that apply to the whole stream. */
-function oncePerStream(channels: readonly LimitedChannel[]): LimitedChannel[] {
-  const first = new Map<string, LimitedChannel>();
-  for (const channel of channels) {
-    const { subject, stream = subject, subscriptions } = channel;
-    const known = first.get(stream);
-    if (known === undefined || (known.subscriptions.length === 0 && subscriptions.length > 0))
-      first.set(stream, channel);
-  }
-  return [...first.values()];
-}
-
-/** Leaves out control, dead-letter and replay channels, which must keep their messages. */
-function withoutOwnChannels(
-  channels: readonly LimitedChannel[],
-  deadLetters: Snapshot['deadLetters'],
-): LimitedChannel[] {
-  const replayed = new Set(channels.map(({ subject }) => replayedSubject(subject)));
-  return channels.filter(
-    ({ subject }) =>
-      !isControlSubject(subject) &&
-      !subject.endsWith(getSchedulesSubject('')) &&
-      !subject.endsWith(`${getWaitingSubject('')}.>`) &&
-      !deadLetters.has(subject) &&
-      !replayed.has(subject) &&
-      replayedSubject(subject) === undefined,
-  );
-}
-
 type SubscriptionCheck = (
   subscription: SubscriptionFacts,
   channel: LimitedChannel,
@@ -658,10 +589,6 @@ function renamedTo({ subscriptions }: ChannelInfo, service: string): string | un
   const hasSuffix = (name: string, base: string): boolean =>
     name.startsWith(base) && /^[-_.]?(v?\d+|new|old)$/i.test(name.slice(base.length));
   return online.find((other) => hasSuffix(other, service) || hasSuffix(service, other));
-}
-
-function hasLimits({ limits }: LimitedChannel): boolean {
-  return Object.values(limits).some((limit) => limit > 0);
 }
 
 /** A channel's usage of the limit that it is closest to, and where that limit is set. */

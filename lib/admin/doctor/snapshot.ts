@@ -38,6 +38,7 @@ export interface Snapshot {
   /** Subscriptions whose instances do not report, and that the broker shows as blocked and not moving. */
   readonly stuck?: ReadonlySet<SubscriptionFacts> | undefined;
   readonly delayed?: readonly DelayedEventsProblem[] | undefined;
+  readonly delayedStream?: DelayedStream | undefined;
   readonly outboxes?: readonly OutboxSnapshot[] | undefined;
   /** The entities whose events have been parked for long, oldest first. */
   readonly parked?: readonly (ParkedEntity & { readonly ageMs: number })[] | undefined;
@@ -53,6 +54,20 @@ export type LimitedChannel = ChannelInfo & {
   /** The inactivity period after which the server deletes the channel; 0 or absent for never. */
   readonly maxIdleMs?: number;
 };
+
+/** The stream of delayed events. */
+export interface DelayedStream {
+  readonly name: string;
+  /** 0 means no limit. */
+  readonly maxAgeMs: number;
+  /** Only in a cluster. */
+  readonly replicas: number | undefined;
+  readonly isInMemory: boolean;
+  /** The events that are not due yet. */
+  readonly count: number;
+  /** The age of its oldest message. */
+  readonly oldestMs: number;
+}
 
 /** JetStream's storage. */
 export interface StorageState {

@@ -13,6 +13,9 @@ import { inParallel } from '../../core/util/in-parallel.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { inspectDelayedEvents } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import { countSchedules } from '../../drivers/jetstream/delayed/list-schedules.js';
+import { findScheduleStream } from '../../drivers/jetstream/delayed/schedule-stream.js';
+import { getServerTimeMs } from '../../drivers/jetstream/jetstream-api.js';
+import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import { findControl, isFollowed, readPauses } from '../pauses/control-channel.js';
 import { readConcurrency, readTimeouts } from '../shared/channel-reader.js';
@@ -132,7 +135,7 @@ function listOffline(channels: readonly ChannelInfo[]): SubscriptionFacts[] {
     .filter((one) => one.isDurable && one.isOffline && !isInternal(one));
 }
 
-export interface DelayedState extends Pick<Snapshot, 'delayed'> {
+export interface DelayedState extends Pick<Snapshot, 'delayed' | 'delayedStream'> {
   readonly count: number | undefined;
 }
 
@@ -141,11 +144,27 @@ export async function readDelayed(session: Session): Promise<DelayedState> {
   if (api === undefined) return { count: undefined };
   const { info } = (await session.connect()).driver.native() as NatsConnection;
   // The user may lack the permission to read the schedules, which is no finding.
-  const [delayed, count] = await Promise.all([
+  const [delayed, stream] = await Promise.all([
     inspectDelayedEvents(api, info?.version ?? ''),
-    countSchedules(api).catch(() => undefined),
+    readDelayedStream(api).catch(() => ({ count: undefined })),
   ]);
-  return { delayed, count };
+  return { delayed, ...stream };
+}
+
+async function readDelayedStream(api: JetStreamApi): Promise<Omit<DelayedState, 'delayed'>> {
+  const later = await findScheduleStream(api);
+  if (later === undefined) return { count: 0 };
+  const { config, state, cluster } = later;
+  const count = await countSchedules(api, later);
+  const delayedStream = {
+    name: config.name,
+    maxAgeMs: (config.max_age ?? 0) / nsPerMs,
+    replicas: cluster?.name === undefined ? undefined : config.num_replicas,
+    isInMemory: config.storage === 'memory',
+    count,
+    oldestMs: getServerTimeMs(later) - Date.parse(state.first_ts ?? ''),
+  };
+  return { count, delayedStream };
 }
 
 export interface StoreState {

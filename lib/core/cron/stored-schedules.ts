@@ -75,7 +75,7 @@ export class StoredSchedules {
     const { subject, since, declared } = this;
     const problem = subjectProblem(subject);
     if (problem !== undefined) throw new Error(problem);
-    await driver.reserveChannel?.(subject, 'control');
+    await driver.reserveChannel?.(subject, 'schedules');
     const last = await driver.readLast(subject, emptyAfterMs);
     const stored = last === undefined ? [] : parseSchedules(last.data);
     // Other subjects stay: they may belong to another release or process of the service.

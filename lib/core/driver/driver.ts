@@ -178,7 +178,7 @@ export interface Driver {
   native(): unknown;
 }
 
-export type ChannelPurpose = 'deadLetters' | 'control' | 'replays' | 'waiting';
+export type ChannelPurpose = 'deadLetters' | 'control' | 'replays' | 'schedules';
 
 /** Finds the stream that stores a subject. Publishes to one stream are sent in call order. */
 export interface StreamRouter {

@@ -3,8 +3,11 @@
  * method has a time limit, and rejects if the server does not do what was asked.
  */
 export interface WaitingStream {
-  /** Creates the stream unless it exists, and checks that this user may write, read and delete in it. */
-  open(): Promise<void>;
+  /**
+   * Creates the stream unless it exists, and checks that this user may write, read and delete in it. An optional stream
+   * is not created if it would leave the account no room for a stream of events.
+   */
+  open(isOptional: boolean): Promise<void>;
   /** The record of the event that has this ack subject. */
   read(event: Pick<RetryRecord, 'ack' | 'timestampNs'>): Promise<StoredRetry | undefined>;
   /** Whether the event and its consumer are older than the stream, so that it may have failed without a record. */

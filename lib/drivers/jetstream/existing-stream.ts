@@ -1,10 +1,9 @@
-import type { ChannelPurpose } from '../../core/driver/driver.js';
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
-import { createStreamConfig, findDeclared, purposeKey, smallStreamKey } from './stream-config.js';
+import { createStreamConfig, findDeclared } from './stream-config.js';
 
 /**
  * A stream limit: its key in the configuration, the factor from the option's unit, and the flag of `nats stream edit`.
@@ -15,7 +14,7 @@ interface Limit {
   readonly flag: (value: number) => string;
 }
 
-const limits: Readonly<Record<keyof JetStreamStreamOptions, Limit>> = {
+export const limits: Readonly<Record<keyof JetStreamStreamOptions, Limit>> = {
   replicas: { setting: 'num_replicas', unit: 1, flag: (count) => `--replicas=${count}` },
   maxAgeMs: { setting: 'max_age', unit: nsPerMs, flag: (ms) => `--max-age=${ms / 1_000}s` },
   maxMessages: { setting: 'max_msgs', unit: 1, flag: (count) => `--max-msgs=${count}` },
@@ -35,31 +34,21 @@ export interface StreamDifference {
   readonly isRaise: boolean;
 }
 
-/** Compares a stream with the options that were set explicitly; defaults are ignored. */
+/** Compares a stream of events with the options that were set explicitly; defaults are ignored. */
 export function findDifferences(
   options: ResolvedJetStreamOptions,
   subject: string,
   existing: StreamConfig,
-  knownPurpose: ChannelPurpose | undefined,
 ): StreamDifference[] {
   const declared = findDeclared(options, subject);
   const wanted = createStreamConfig(options, subject);
   const { given } = declared?.settings ?? options.stream;
-  const isSmall = existing.metadata?.[smallStreamKey] !== undefined;
-  const compared = given.filter((option) => !isSmall || option !== 'maxBytes');
-  // A stream that also has other subjects holds events.
-  const isDedicated = declared === undefined && existing.subjects?.join() === subject;
-  const purpose = isDedicated ? (knownPurpose ?? existing.metadata?.[purposeKey]) : undefined;
-  const differences = compared.flatMap((option) =>
-    purpose !== undefined && (option === 'maxAgeMs' || option === 'maxMessages')
-      ? (findInheritedLimit(option, wanted, existing, purpose) ?? [])
-      : (compareLimit(option, wanted, existing) ?? []),
-  );
+  const differences = given.flatMap((option) => compareLimit(option, wanted, existing) ?? []);
   const missing = declared?.name === existing.name ? compareSubjects(declared.subjects, existing) : undefined;
   return missing === undefined ? differences : [...differences, missing];
 }
 
-function compareLimit(
+export function compareLimit(
   option: keyof JetStreamStreamOptions,
   { [limits[option].setting]: wanted }: StreamConfig,
   existing: StreamConfig,
@@ -73,24 +62,8 @@ function compareLimit(
     existing: found > 0 ? found / unit : 'no limit',
     change: { [setting]: wanted },
     flag: flag(wanted / unit),
-    isRaise: found > 0 && wanted > found,
+    isRaise: found > 0 && (wanted <= 0 || wanted > found),
   };
-}
-
-/** A service's own stream that has the limit meant for events. Any other limit is an operator's choice. */
-function findInheritedLimit(
-  option: 'maxAgeMs' | 'maxMessages',
-  forEvents: StreamConfig,
-  existing: StreamConfig,
-  purpose: string,
-): StreamDifference | undefined {
-  const { setting, unit, flag } = limits[option];
-  const { [setting]: found = 0 } = existing;
-  if (found <= 0 || found !== forEvents[setting]) return undefined;
-  const none = option === 'maxAgeMs' ? 0 : -1;
-  const change = { [setting]: none, metadata: { ...existing.metadata, [purposeKey]: purpose } };
-  const wanted = 'no limit for dead letters and pauses';
-  return { option, wanted, existing: found / unit, change, flag: flag(none), isRaise: true };
 }
 
 function compareSubjects(

@@ -53,6 +53,7 @@ import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { JetStreamStreams } from './jetstream-streams.js';
 import { JetStreamWaitingStream } from './jetstream-waiting-stream.js';
 import { toHeaderText } from './nats-headers.js';
+import { OwnStreams } from './own-streams.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { SubjectMappings } from './publishing/subject-mappings.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
@@ -122,7 +123,8 @@ export class JetStreamDriver implements Driver {
     this.inboxPrefix = getInboxPrefix(options);
     const onWarning = (error: StanError): void => this.reconnector.emit({ type: 'warning', error });
     const mappings = new SubjectMappings(() => this.flushedConnection(), `${this.inboxPrefix}.${this.id}.trace.`);
-    this.streams = new JetStreamStreams(this.api, jetstream, mappings, onWarning);
+    const own = new OwnStreams(this.api, jetstream, onWarning);
+    this.streams = new JetStreamStreams(this.api, jetstream, mappings, own, onWarning);
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
       reconnector: this.reconnector,
       timeoutMs: options.connectTimeoutMs,
@@ -225,7 +227,7 @@ export class JetStreamDriver implements Driver {
     if (this.isUp) void this.checkAcks(subject);
   }
 
-  subscribe(
+  async subscribe(
     request: DriverSubscriptionRequest,
     onMessage: (message: DriverMessage) => void,
   ): Promise<DriverSubscription> {
@@ -250,7 +252,10 @@ export class JetStreamDriver implements Driver {
       onClosed: (closed) => this.subscriptions.forget(closed),
       onWarning: (error) => this.reconnector.emit({ type: 'warning', error }),
     });
-    return this.subscriptions.begin(subscription);
+    const started = await this.subscriptions.begin(subscription);
+    // Only services have durables, and the commands must change nothing.
+    if (request.durableName !== undefined) this.later.checkOnce();
+    return started;
   }
 
   async findDurableProblem(
@@ -336,7 +341,7 @@ export class JetStreamDriver implements Driver {
       return this.flushedConnection();
     };
     const api = new JetStreamApi(getConnection, this.options.connectTimeoutMs, this.jetstream.domain);
-    return new JetStreamWaitingStream(service, api, this.jetstream, this.requestWithRetry.bind(this));
+    return new JetStreamWaitingStream(service, api, this.jetstream, this.streams.own, this.requestWithRetry.bind(this));
   }
 
   findRespondingStream(subject: string): Promise<string | undefined> {

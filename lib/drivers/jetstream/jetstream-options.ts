@@ -23,7 +23,8 @@ export interface ConsumerIdentity {
  */
 export class JetStreamStreamOptions {
   /**
-   * The number of servers that store each stream.
+   * The number of servers that store each stream. If omitted in `stream`, the package's own streams get as many as the
+   * service's events have.
    * Unit: servers; 1, 3 or 5, at most the size of the cluster. With 1, losing the server loses the stream.
    * Source: nats-server 2.15.2 server/stream.go (StreamMaxReplicas).
    * @defaultValue 1
@@ -31,7 +32,8 @@ export class JetStreamStreamOptions {
   @Expect('1, 3 or 5', (value) => value === 1 || value === 3 || value === 5)
   readonly replicas?: 1 | 3 | 5 = 1;
   /**
-   * How long an event is kept. No limit if omitted. In `stream`, it does not apply to dead letters and pauses.
+   * How long an event is kept. No limit if omitted. In `stream`, it does not apply to the package's own streams, such
+   * as those for dead letters and delayed events.
    * Unit: milliseconds, 100 to 9000000000000 (285 years).
    * Source: nats-server 2.15.2 server/stream.go (checkStreamCfg: at least 100 ms).
    * @defaultValue undefined
@@ -40,7 +42,7 @@ export class JetStreamStreamOptions {
   readonly maxAgeMs?: number | undefined = undefined;
   /**
    * The maximum number of events in a stream; the oldest are dropped first. No limit if omitted. In `stream`, it does not
-   * apply to dead letters and pauses.
+   * apply to the package's own streams.
    * Unit: count, from 1.
    * Source: nats-server 2.15.2 server/stream.go (StreamConfig.MaxMsgs).
    * @defaultValue undefined

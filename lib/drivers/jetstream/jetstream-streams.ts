@@ -17,12 +17,13 @@ import {
 } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig } from './jetstream-api.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
+import type { OwnStreams } from './own-streams.js';
 import { AckSource } from './publishing/ack-source.js';
 import type { PubAck } from './publishing/ack-source.js';
 import type { SubjectMappings } from './publishing/subject-mappings.js';
 import { maxCachedSubjects, StreamCache } from './stream-cache.js';
 import type { KnownStream } from './stream-cache.js';
-import { createSingleSubjectConfig, createStreamConfig, findDeclared } from './stream-config.js';
+import { createSingleSubjectConfig, createStreamConfig, findDeclared, getPurpose } from './stream-config.js';
 
 export type { KnownStream } from './stream-cache.js';
 
@@ -70,6 +71,7 @@ export class JetStreamStreams {
     private readonly api: JetStreamApi,
     private readonly options: ResolvedJetStreamOptions,
     readonly mappings: SubjectMappings,
+    readonly own: OwnStreams,
     private readonly onWarning: (error: StanError) => void,
   ) {}
 
@@ -285,8 +287,11 @@ export class JetStreamStreams {
     const { name } = config;
     if (this.compared.has(name)) return config;
     this.compared.add(name);
-    const purpose = this.purposes.get(subject);
-    const raises = findDifferences(this.options, subject, config, purpose).filter(({ isRaise }) => isRaise);
+    // A stream that is declared, or also has other subjects, holds events.
+    const isDedicated = findDeclared(this.options, subject) === undefined && config.subjects?.join() === subject;
+    const purpose = isDedicated ? (this.purposes.get(subject) ?? getPurpose(config)) : undefined;
+    if (purpose !== undefined) return this.own.reconcile(purpose, config);
+    const raises = findDifferences(this.options, subject, config).filter(({ isRaise }) => isRaise);
     let updated = config;
     let reason: string | undefined;
     if (this.options.existing === 'update' && raises.length > 0) {
@@ -297,8 +302,9 @@ export class JetStreamStreams {
         reason = errorText(error);
       }
     }
-    const remaining = findDifferences(this.options, subject, updated, purpose);
+    const remaining = findDifferences(this.options, subject, updated);
     if (remaining.length > 0) this.onWarning(toWarning(name, remaining, this.options, reason));
+    this.own.onEventStream(updated);
     return updated;
   }
 
@@ -323,7 +329,11 @@ export class JetStreamStreams {
       );
     }
     try {
-      await this.api.createStream(config);
+      const purpose = getPurpose(config);
+      if (purpose === undefined) {
+        await this.api.createStream(config);
+        this.own.onEventStream(config);
+      } else await this.own.reconcile(purpose, (await this.own.create(config)).config);
       this.compared.add(name);
     } catch (error) {
       const own = createSingleSubjectConfig(this.options, subject, this.purposes.get(subject));

@@ -2,20 +2,33 @@ import { randomUUID } from 'node:crypto';
 
 import type { RetryRecord, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
 import { getWaitingSubject } from '../../core/options/service.js';
-import { nsPerMs } from '../../core/util/clock.js';
+import { nsPerMs, systemClock } from '../../core/util/clock.js';
+import { takesLastRoom } from './account-quota.js';
 import { rawHeaders } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
-import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './jetstream-api.js';
+import {
+  configurationError,
+  getServerTimeMs,
+  isAlreadyExists,
+  JetStreamApiError,
+  unlessMissing,
+} from './jetstream-api.js';
 import type { ConsumerInfo, EventSelector, JetStreamApi, StoredEvent, StreamInfo } from './jetstream-api.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
+import { maxFillRatio } from './own-stream-table.js';
+import type { OwnStreams } from './own-streams.js';
 import { nakText } from './reading/jetstream-message.js';
-import { createSingleSubjectConfig } from './stream-config.js';
+import { createOwnConfig } from './stream-config.js';
 
 /** Keeps records on `<service>:waiting.event.<stream>.<consumer>.<sequence>`, and points on `<service>:waiting.point`. */
 export class JetStreamWaitingStream implements WaitingStream {
   private readonly prefix: string;
   private name = '';
   private createdAtMs = 0;
+  private isOptional = false;
+  /** At the last check, plus the records that were admitted since. */
+  private usage = { bytes: 0, maxBytes: Infinity };
+  private usageCheck: { readonly atMs: number; readonly done: Promise<void> } | undefined;
   private recreating: Promise<void> | undefined;
   /** By stream and consumer. */
   private readonly isOlderConsumer = new Map<string, boolean>();
@@ -24,13 +37,15 @@ export class JetStreamWaitingStream implements WaitingStream {
     service: string,
     private readonly api: JetStreamApi,
     private readonly options: ResolvedJetStreamOptions,
+    private readonly own: OwnStreams,
     private readonly withRetry: (subject: string, request: () => Promise<void>) => Promise<void>,
   ) {
     // A queue group may have any name, and one with dots could fall into a stream of events.
     this.prefix = getWaitingSubject(/^[\w:-]+$/.test(service) ? service : escapeName(service));
   }
 
-  open(): Promise<void> {
+  open(isOptional: boolean): Promise<void> {
+    this.isOptional = isOptional;
     return this.withRetry(`${this.prefix}.>`, async () => {
       await this.ensure();
       const subject = `${this.prefix}.probe.${randomUUID()}`;
@@ -56,7 +71,9 @@ export class JetStreamWaitingStream implements WaitingStream {
   }
 
   async write(record: RetryRecord, previous: StoredRetry | undefined, header?: string): Promise<StoredRetry> {
-    const { seq } = await this.publish(this.getSubject(record.ack), JSON.stringify(record), header);
+    const [subject, text] = [this.getSubject(record.ack), JSON.stringify(record)];
+    if (previous === undefined) await this.assertRoom(Buffer.byteLength(subject + text));
+    const { seq } = await this.publish(subject, text, header);
     // A message that only `max_msgs_per_subject` has removed comes back after a crash of the server. A lower
     // revision means that the stream is new, and has given the previous one to another record.
     if (previous !== undefined && previous.revision < seq) await this.delete(previous);
@@ -127,14 +144,53 @@ export class JetStreamWaitingStream implements WaitingStream {
   }
 
   private async ensure(): Promise<void> {
-    const common = createSingleSubjectConfig(this.options, this.prefix, 'waiting');
-    const config = { ...common, subjects: [`${this.prefix}.>`], ...limits };
-    const found = await this.find();
-    if (found === undefined && this.options.streams === 'require')
-      throw configurationError("streams: 'require' creates no stream for it", `add ${JSON.stringify(config)}`);
-    const stream = found ?? (await this.api.createStream(config));
-    this.name = stream.config.name;
+    const stream = (await this.find()) ?? (await this.create());
+    const { name, subjects = [] } = stream.config;
+    this.name = name;
     this.createdAtMs ||= Date.parse(stream.created);
+    // A stream that also has other subjects holds events.
+    const isDedicated = subjects.join() === `${this.prefix}.>`;
+    const { max_bytes: maxBytes = -1 } = isDedicated ? await this.own.reconcile('waiting', stream.config) : {};
+    this.usage = { bytes: stream.state.bytes, maxBytes: maxBytes > 0 ? maxBytes : Infinity };
+  }
+
+  private async create(): Promise<StreamInfo> {
+    const { streamName, streams, stream: settings } = this.options;
+    const config = createOwnConfig('waiting', streamName(this.prefix), [`${this.prefix}.>`], settings);
+    const add = `add ${JSON.stringify(config)}`;
+    if (streams === 'require') throw configurationError("streams: 'require' creates no stream for it", add);
+    if (this.isOptional && (await takesLastRoom(this.api, config, settings.maxBytes))) {
+      const reason = "it would take the account's last room for a stream, which a published subject may need";
+      throw configurationError(reason, `raise the account's limits, or ${add}`);
+    }
+    try {
+      return await this.own.create(config);
+    } catch (error) {
+      // Another instance has just created it with other settings.
+      const found = isAlreadyExists(error) ? await this.find() : undefined;
+      if (found === undefined) throw error;
+      return found;
+    }
+  }
+
+  /** A full stream would drop its oldest records, so in a long outage no event would keep its count of failures. */
+  private async assertRoom(bytes: number): Promise<void> {
+    if (this.usage.maxBytes === Infinity) return;
+    const nowMs = systemClock.nowMs();
+    if (this.usageCheck === undefined || nowMs - this.usageCheck.atMs > usageCheckIntervalMs)
+      this.usageCheck = { atMs: nowMs, done: this.readUsage() };
+    await this.usageCheck.done;
+    if (this.usage.bytes > this.usage.maxBytes * maxFillRatio)
+      throw new JetStreamApiError(`the stream "${this.name}" is nearly full; raise its max_bytes`, 400);
+    this.usage.bytes += bytes + recordOverheadBytes;
+  }
+
+  /** Keeps the estimate if the server does not respond, since the publish reports that. */
+  private async readUsage(): Promise<void> {
+    const stream = await this.api.streamInfo(this.name).catch(() => undefined);
+    if (stream === undefined) return;
+    const { max_bytes: maxBytes = -1 } = stream.config;
+    this.usage = { bytes: stream.state.bytes, maxBytes: maxBytes > 0 ? maxBytes : Infinity };
   }
 
   private async publish(subject: string, text: string, header?: string): Promise<PubAck> {
@@ -171,8 +227,10 @@ interface PubAck {
   readonly duplicate?: boolean;
 }
 
-/** The age is twice the longest step of `backoffMs`. The window is the server's, since the options' may be too short. */
-const limits = { max_msgs_per_subject: 2, max_age: 60 * 86_400_000 * nsPerMs, duplicate_window: undefined };
+const usageCheckIntervalMs = 1_000;
+
+/** What the store adds to a message without headers. Source: nats-server 2.15.2 server/filestore.go (fileStoreMsgSize). */
+const recordOverheadBytes = 30;
 
 /** Allows for the difference between the clocks of an instance and the server. */
 const dueSoonMs = 2_000;

@@ -1,3 +1,4 @@
+import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
 import { RetryRecords } from '../../core/delivery/retry-records.js';
 import type { WaitingStream } from '../../core/driver/waiting-stream.js';
@@ -6,6 +7,8 @@ import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { IntervalLimiter } from '../../core/limits/interval-limiter.js';
 import { Quota } from '../../core/limits/quota.js';
+import { getSchedulesSubject } from '../../core/options/service.js';
+import { subjectProblem } from '../../core/options/subscription.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 import { toProblemOwner } from './handler-subscription.js';
@@ -31,13 +34,14 @@ export class WaitingStreams {
     for (const [service, users] of byService) {
       const stream = driver.getWaitingStream?.(service);
       if (stream === undefined) return;
+      const needing = users.find(needsStream);
+      await this.createOtherStreams(handlers, needing === undefined);
       try {
-        await stream.open();
+        await stream.open(needing === undefined);
         for (const handler of users) this.streams.set(handler, stream);
       } catch (cause) {
         if (!(cause instanceof SubscribeFailedError)) throw cause;
         const reason = `the waiting stream of "${service}" is unusable: ${errorText(cause.cause ?? cause)}`;
-        const needing = users.find(needsStream);
         const { advice } = (cause.cause as { classification?: { advice?: string } } | undefined)?.classification ?? {};
         if (needing !== undefined) {
           const option = needing.options.perKey === undefined ? 'rateLimit.perSecond' : 'perKey';
@@ -74,6 +78,28 @@ export class WaitingStreams {
     const { problems } = this;
     const owner = toProblemOwner(handler);
     return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, owner, log: events.log });
+  }
+
+  /**
+   * The streams of the handlers come first, since the waiting stream takes their number of replicas. If it is optional, so
+   * do the service's other streams, which it must not displace from the account's quota.
+   */
+  private async createOtherStreams(handlers: readonly SubscribableHandler[], isOptional: boolean): Promise<void> {
+    const { driver, options } = this.context;
+    // A failure is reported when the stream is used.
+    const createEach = (subjects: string[], create: (subject: string) => Promise<void> | undefined): Promise<unknown> =>
+      Promise.allSettled([...new Set(subjects)].map(async (subject) => create(subject)));
+    await createEach(
+      handlers.map(({ subject }) => subject),
+      (subject) => driver.ensureChannel(subject),
+    );
+    if (!isOptional) return;
+    const deadLetters = handlers.flatMap(({ options: { deadLetter } }) => deadLetter?.subject ?? []);
+    await createEach(deadLetters.map(replaySubject), (subject) => driver.reserveChannel?.(subject, 'replays'));
+    const jobs = options.schedules === false ? [] : handlers.filter(({ cron }) => cron !== undefined);
+    const schedules = jobs.map(({ service }) => getSchedulesSubject(service));
+    const valid = schedules.filter((subject) => subjectProblem(subject) === undefined);
+    await createEach(valid, (subject) => driver.reserveChannel?.(subject, 'schedules'));
   }
 
   private getService({ options, name }: SubscribableHandler): string {

@@ -101,8 +101,8 @@ contract(
       const controllers = [listenerFor(subject, durableQueue('orders'), (data) => void seen.push(data))];
       return { seen, audit, ...(await t.app({ server: { driver }, controllers })) };
     };
-    const doctor = async () =>
-      JSON.parse((await runCommand(t.broker, 'doctor', '--json')).out).filter(({ rule }) => rule.startsWith('delayed'));
+    const doctor = async (prefix = 'delayed') =>
+      JSON.parse((await runCommand(t.broker, 'doctor', '--json')).out).filter(({ rule }) => rule.startsWith(prefix));
 
     describe.skipIf(t.name === 'jetstream' && natsServerDelaySupport() !== 'durable')(needsDurableSources, () => {
       it('keeps due events while the source is missing, which doctor reports and a subscriber repairs', async () => {
@@ -182,6 +182,59 @@ contract(
         expect(new Set(seen)).toEqual(new Set(['before', 'after']));
         expect(seen.filter((data) => data === 'before')).toHaveLength(1);
       });
+
+      it('loses the max_age of earlier releases when any service starts, but not when doctor reports it', async () => {
+        const { operator, subject } = await setUp();
+        await operator.add({ ...laterConfig, max_age: 24 * hourMs * 1e6 });
+        await operator.schedule(fresh('other'), 1, Date.now() + 48 * hourMs);
+        const finding = /"later" has a max_age of 1d, so a server restart deletes .* it has 1 delayed event/;
+        expect(await doctor('forgets')).toContainEqual(
+          expect.objectContaining({
+            finding: expect.stringMatching(finding),
+            remedy: expect.stringMatching(/^before the next server restart.*nats stream edit later --max-age=0s$/),
+          }),
+        );
+        expect((await operator.info('later')).config.max_age).toBeGreaterThan(0);
+        const { log } = await subscribe(subject);
+        await eventually(async () => (await operator.info('later')).config.max_age === 0);
+        expect(log.filter(({ level }) => level === 'warn')).toEqual([]);
+        await operator.change('STREAM.DELETE.later');
+      });
+
+      it("warns once of an operator's max_age, and removes it with existing: 'update'", async () => {
+        const { operator, subject } = await setUp();
+        await operator.add({ ...laterConfig, max_age: 7 * 24 * hourMs * 1e6 });
+        const { driver, audit } = withManualAudit();
+        const client = await t.client({ driver });
+        const warnings = collectWarnings(client);
+        await client.emitAsync(subject, 1, { delayMs: hourMs });
+        await audit();
+        expect(warnings).toEqual([
+          expect.stringMatching(/max_age of 7d, so a server restart deletes.*nats stream edit later --max-age=0s/),
+        ]);
+        const updating = await t.client({ driver: jetstream({ existing: 'update' }) });
+        await updating.emitAsync(subject, 2, { delayMs: hourMs });
+        expect((await operator.info('later')).config.max_age).toBe(0);
+      });
+
+      it.runIf(t.name === 'embedded-jetstream')(
+        'purges the due events of a plain source after a day, and keeps waiting ones (needs a virtual clock)',
+        async () => {
+          const { operator, subject } = await setUp();
+          const { driver, audit } = withManualAudit({ consumers: 'require' });
+          const client = await t.client({ driver });
+          await client.emitAsync(subject, 'waits', { delayMs: 720 * hourMs });
+          for (const hours of [1, 1, 1, 5, 5]) await client.emitAsync(subject, hours, { delayMs: hours * hourMs });
+          const countDueAfter = async (hours) => {
+            await t.broker.advance(hours * hourMs);
+            await audit();
+            return operator.countDue(subject);
+          };
+          expect([await countDueAfter(24), await countDueAfter(3), await countDueAfter(4)]).toEqual([5, 2, 0]);
+          expect((await operator.info('later')).state.messages).toBe(1);
+          expect((await operator.info(subject)).state.messages).toBe(5);
+        },
+      );
 
       it("keeps a plain source with streams: 'require', and warns once of it and of a missing duplicate window", async () => {
         const { operator, subject } = await setUp();
@@ -394,7 +447,7 @@ contract(
             expect.stringContaining('CONSUMER.CREATE'),
             expect.stringContaining('STREAM.MSG.GET'),
           ]);
-          expect((await operator.info('later')).config.max_age).toBeGreaterThan(0);
+          expect((await operator.info('later')).config.max_age).toBe(0);
         });
 
         it('gives "later" a max_bytes where the account requires one', async () => {

@@ -82,7 +82,7 @@ contract(
       expect(found.out).toContain(`dead letter 2 of ${dead}: `);
       const { out } = await runCommand(t.broker, 'doctor');
       expect(out).toContain(`${dead}: 1 open dead letter\n`);
-      expect(out).toContain(`${dead}: their stream deletes these dead letters`);
+      expect(out).toContain(`has a max_age of 1h, so older dead letters are deleted`);
       const expected = out.split('\n').filter((line) => line.includes(`${root}.`) && line.includes('several subjects'));
       expect(expected).toHaveLength(1);
       isBroken = false;

@@ -49,7 +49,7 @@ function getStallTimeoutMs({ config }: ConsumerInfo): number {
 }
 
 async function findSource(check: DeliveryCheck, subject: string): Promise<DueSource & { readonly target: string }> {
-  assertDeliversDelayed(check.version);
+  assertDeliversDelayed(check.version, check.later.config);
   const target = await check.api.findStream(subject);
   if (target === undefined) throw toNoStreamError(check.later, subject);
   return { ...(await check.getSource(target, subject)), target: target.config.name };

@@ -6,19 +6,15 @@ import { configurationError, holds, JetStreamApiError, unlessMissing } from '../
 import type { JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';
 import type { JetStreamStreams, KnownStream } from '../jetstream-streams.js';
+import { maxFillRatio } from '../own-stream-table.js';
 import { auditIntervalMs, DeliveryAudit, toDelayedWarning } from './delivery-audit.js';
 import { DueSources } from './due-sources.js';
 import type { DueSource } from './due-sources.js';
 import { PendingSchedules } from './pending-schedules.js';
 import type { Replacement } from './pending-schedules.js';
-import { toDueSubject, toScheduleSubject } from './schedule.js';
-import {
-  assertCapacity,
-  ensureScheduleStream,
-  findMissingSettings,
-  maxFillRatio,
-  toFullError,
-} from './schedule-stream.js';
+import { purgeDelivered } from './purge-delivered.js';
+import { toScheduleSubject } from './schedule.js';
+import { assertCapacity, ensureScheduleStream, findScheduleStream, toFullError } from './schedule-stream.js';
 import { assertDeliversDelayed, getDelaySupport, toUnsupportedError } from './server-support.js';
 
 export interface DelayedEventsHost {
@@ -59,6 +55,7 @@ export class DelayedEvents {
   private readonly warnings = new WarningFilter();
   /** Of the schedule stream at the last check, plus the events admitted since. */
   private usage = { bytes: 0, maxBytes: Infinity };
+  private isChecked = false;
 
   constructor(
     private readonly api: JetStreamApi,
@@ -77,6 +74,7 @@ export class DelayedEvents {
       version,
       subjects: () => [...host.subscribedSubjects(), ...this.routes.keys()],
       hasEmitted: (pattern) => this.routes.has(pattern),
+      findStream: () => this.findAndReconcile(),
       repair: (later, target, subject) => this.repair(later, target, subject),
     });
   }
@@ -88,6 +86,14 @@ export class DelayedEvents {
     this.audit.start();
   }
 
+  /** Repairs the schedule stream in the background, since the server may restart before the first audit. */
+  checkOnce(): void {
+    if (this.isChecked || getDelaySupport(this.host.version()) === 'none') return;
+    this.isChecked = true;
+    // The audit tries again, and reports a failure.
+    this.findAndReconcile().catch(() => undefined);
+  }
+
   /** The schedule stream, if the subject was set up recently; otherwise call {@link find}. */
   known(subject: string): KnownStream | undefined {
     const route = this.findRoute(subject);
@@ -96,7 +102,11 @@ export class DelayedEvents {
 
   /** Sets up the delivery of the subject's delayed events, and returns their stream. Rejects with a `JetStreamApiError`. */
   async find(subject: string): Promise<KnownStream> {
-    assertDeliversDelayed(this.host.version());
+    const version = this.host.version();
+    // The error advises an upgrade, which must not delete the events that are stored.
+    const later =
+      getDelaySupport(version) === 'broken' ? await this.findAndReconcile().catch(() => undefined) : undefined;
+    assertDeliversDelayed(version, later?.config);
     const { name, isClosed, isCopy } = await this.streams.find(subject);
     const mapped = this.streams.mappings.get(subject);
     if (mapped !== undefined) {
@@ -230,48 +240,30 @@ export class DelayedEvents {
     return source;
   }
 
-  /** Makes sure of the source, brings the schedule stream up to the target's settings, and purges delivered events. */
-  private async connect(later: StreamInfo, target: StreamInfo, subject: string): Promise<DueSource> {
+  /** Brings the schedule stream up to the target's settings, makes sure of the source, and purges delivered events. */
+  private async connect(found: StreamInfo, target: StreamInfo, subject: string): Promise<DueSource> {
+    const later = await this.reconcile(found, target.config.num_replicas);
     const source = await this.sources.ensure(later, target, subject);
-    const { pattern, consumer, warning } = source;
-    const { name } = later.config;
-    if (warning !== undefined) this.warnOnce(pattern, warning);
-    const settings = findMissingSettings(later.config, target.config, consumer !== undefined);
-    if (settings !== undefined) {
-      const reason = `the stream "${name}" protects them less than "${target.config.name}" would`;
-      const advice = `update "${name}" with ${JSON.stringify(settings)}`;
-      if (this.options.streams === 'require') this.warnOnce(pattern, configurationError(reason, advice));
-      else await this.tryOrWarn(pattern, reason, advice, () => this.updateScheduleStream(name, target.config, source));
-    }
-    const ackFloor = consumer?.ack_floor?.stream_seq ?? 0;
-    if (ackFloor > 0) {
-      const filter = toDueSubject(pattern);
-      const purge = (): Promise<unknown> => this.api.purgeStream(name, { filter, seq: ackFloor + 1 });
-      await this.tryOrWarn(pattern, `delivered ones pile up in "${name}"`, `allow purging "${name}"`, purge);
+    if (source.warning !== undefined) this.warnOnce(source.pattern, source.warning);
+    try {
+      await purgeDelivered(this.api, later, source);
+    } catch (error) {
+      // It must not fail a publish, and is tried again at the next check.
+      if (error instanceof JetStreamApiError && error.isTimeout) return source;
+      const { name } = later.config;
+      const reason = `delivered ones pile up in "${name}": ${errorText(error)}`;
+      this.warnOnce(source.pattern, configurationError(reason, `allow reading and purging "${name}"`));
     }
     return source;
   }
 
-  /** Reads the stream again, since the audit's copy may be older than another change. */
-  private async updateScheduleStream(name: string, target: StreamConfig, { consumer }: DueSource): Promise<void> {
-    const { config } = await this.api.streamInfo(name);
-    const settings = findMissingSettings(config, target, consumer !== undefined);
-    if (settings !== undefined) await this.api.updateStream({ ...config, ...settings });
+  private async findAndReconcile(): Promise<StreamInfo | undefined> {
+    const later = await findScheduleStream(this.api);
+    return later === undefined ? undefined : this.reconcile(later);
   }
 
-  /** For maintenance that must not fail a publish. It is tried again at the next check. */
-  private async tryOrWarn(
-    pattern: string,
-    reason: string,
-    advice: string,
-    task: () => Promise<unknown>,
-  ): Promise<void> {
-    try {
-      await task();
-    } catch (error) {
-      if (error instanceof JetStreamApiError && error.isTimeout) return;
-      this.warnOnce(pattern, configurationError(`${reason}: ${errorText(error)}`, advice));
-    }
+  private async reconcile(later: StreamInfo, targetReplicas = 1): Promise<StreamInfo> {
+    return { ...later, config: await this.streams.own.reconcile('delayed', later.config, targetReplicas) };
   }
 
   private warnOnce(pattern: string, error: JetStreamApiError): void {

@@ -6,7 +6,6 @@ import { isForbidden, JetStreamApiError } from '../jetstream-api.js';
 import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
 import { checkDelivery } from './check-delivery.js';
 import type { DueSource } from './due-sources.js';
-import { findScheduleStream } from './schedule-stream.js';
 
 export const auditIntervalMs = 30_000;
 
@@ -16,6 +15,8 @@ export interface DeliveryAuditHost {
   /** The subjects and patterns that this connection subscribes to, or emits delayed events to. */
   subjects(): Iterable<string>;
   hasEmitted(pattern: string): boolean;
+  /** The schedule stream, after repairing its settings. */
+  findStream(): Promise<StreamInfo | undefined>;
   /** Restores the source of a subject if it is missing. */
   repair(later: StreamInfo, target: StreamInfo, subject: string): Promise<DueSource>;
 }
@@ -51,7 +52,7 @@ export class DeliveryAudit {
     for (const subject of subjects) {
       if (this.isForbidden || !reconnector.isConnected || reconnector.stopped.aborted) return;
       try {
-        const later = await (finding ??= findScheduleStream(this.api));
+        const later = await (finding ??= this.host.findStream());
         if (later === undefined || !(await this.check(later, subject))) this.inUse.delete(subject);
         this.failing.delete(subject);
         reconnector.problems.clear(describeDelayed(subject));

@@ -13,7 +13,7 @@ import {
 } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo, StreamSource } from '../jetstream-api.js';
 import { duePrefix, toDueSubject } from './schedule.js';
-import { getDelaySupport } from './server-support.js';
+import { afterRepair, getDelaySupport } from './server-support.js';
 
 /** How the due events of some subjects get from the schedule stream into their target stream. */
 export interface DueSource {
@@ -23,6 +23,8 @@ export interface DueSource {
   readonly transformBytes: number;
   /** Acked once the target has stored an event; `undefined` for a plain source, or if the user may not read it. */
   readonly consumer?: ConsumerInfo;
+  /** For a plain source: it is connected, and has no backlog. */
+  readonly isCaughtUp?: boolean;
   /** Why there is no `consumer`, with the remedy. */
   readonly warning?: JetStreamApiError;
   /** The source or its consumer was missing, and has just been created. */
@@ -156,16 +158,18 @@ export class DueSources {
       return 'created';
     }
     // A plain source may skip an event that falls due before it is connected.
-    if ((findSource(target.sources, later.config.name, subject)?.active ?? -1) < 0) return 'pending';
+    const state = findSource(target.sources, later.config.name, subject);
+    if ((state?.active ?? -1) < 0) return 'pending';
     const reason = `the stream "${target.config.name}" sources them from "${later.config.name}" without acks, so a restart or a leader change can lose some unnoticed`;
-    return { warning: configurationError(reason, advice) };
+    return { warning: configurationError(reason, advice), isCaughtUp: isCaughtUp(state) };
   }
 
   /** Resolves with the remedy if the target cannot get a durable source. */
   private async tryDurable(link: Link, mayBeConnecting: boolean): Promise<string | undefined> {
     const { mayCreateConsumers, mayUpdateStreams } = this.options;
     const version = this.options.version();
-    if (getDelaySupport(version) !== 'durable') return `upgrade nats-server ${version} to 2.14 or later`;
+    if (getDelaySupport(version) !== 'durable')
+      return afterRepair(link.later.config, `upgrade nats-server ${version} to 2.14 or later`);
     if (!mayCreateConsumers || !mayUpdateStreams) {
       const consumer = describeConsumer(link, { deliver_policy: 'new' });
       return `${consumer}, then replace the source with ${JSON.stringify(link.durable)}`;
@@ -205,8 +209,8 @@ export class DueSources {
     const { later, target, subject } = link;
     const copied = await this.findLastCopied(link);
     if (copied !== undefined) return { deliver_policy: 'by_start_sequence', opt_start_seq: copied + 1 };
-    const { active = -1, lag = 0 } = findSource(target.sources, later.config.name, subject) ?? {};
-    if (active < 0 || active > healthyNs || lag > 0 || target.ts === undefined) return undefined;
+    if (!isCaughtUp(findSource(target.sources, later.config.name, subject)) || target.ts === undefined)
+      return undefined;
     const startTime = new Date(Date.parse(target.ts) - overlapMs).toISOString();
     return { deliver_policy: 'by_start_time', opt_start_time: startTime };
   }
@@ -237,7 +241,11 @@ export class DueSources {
 }
 
 /** `created` and `pending`: the target has to be read again. */
-type LinkState = 'created' | 'pending' | Pick<DueSource, 'consumer' | 'warning'>;
+type LinkState = 'created' | 'pending' | Pick<DueSource, 'consumer' | 'warning' | 'isCaughtUp'>;
+
+function isCaughtUp({ active = -1, lag = 0 }: Partial<Record<'active' | 'lag', number>> = {}): boolean {
+  return active >= 0 && active <= healthyNs && lag === 0;
+}
 
 function describeLink(later: StreamInfo, target: StreamInfo, subject: string): Link {
   const { name: laterName } = later.config;

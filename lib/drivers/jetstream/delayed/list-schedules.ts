@@ -1,5 +1,5 @@
 import { unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi, StoredEvent } from '../jetstream-api.js';
+import type { JetStreamApi, StoredEvent, StreamInfo } from '../jetstream-api.js';
 import { toHeaderText } from '../nats-headers.js';
 import { getDueTime, schedulePrefix, toEventSubject, toScheduleSubject } from './schedule.js';
 import { findScheduleStream } from './schedule-stream.js';
@@ -38,9 +38,7 @@ export async function* listSchedules(
   }
 }
 
-export async function countSchedules(api: JetStreamApi): Promise<number> {
-  const later = await findScheduleStream(api);
-  if (later === undefined) return 0;
+export async function countSchedules(api: JetStreamApi, later: StreamInfo): Promise<number> {
   // `total` is the number of matching subjects, whatever the offset. Each schedule has a subject of its own.
   const request = { subjects_filter: `${schedulePrefix}.>`, offset: later.state.messages };
   return (await api.request<{ readonly total?: number }>(`STREAM.INFO.${later.config.name}`, request)).total ?? 0;

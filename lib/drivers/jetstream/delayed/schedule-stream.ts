@@ -1,18 +1,13 @@
-import { nsPerMs } from '../../../core/util/clock.js';
 import { configurationError, isAlreadyExists, JetStreamApiError } from '../jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';
+import { maxFillRatio } from '../own-stream-table.js';
+import { createOwnConfig } from '../stream-config.js';
 import { duePrefix, isScheduleStream, schedulePrefix, toScheduleSubject } from './schedule.js';
 import { toUnsupportedError } from './server-support.js';
 
 /** An operator may give the subjects to a stream of another name. */
 const defaultName = 'later';
-
-/** Without acks nothing shows that a due event has arrived, so due events age out until a durable source exists. */
-const plainMaxAgeNs = 86_400_000 * nsPerMs;
-
-/** A stream with schedules cannot have `discard: new`: when it is full, it drops the oldest schedule. */
-export const maxFillRatio = 0.8;
 
 /** Source: nats-server 2.15.2 server/errors.json (JSStreamMaxBytesRequired). */
 const maxBytesRequired = 10_113;
@@ -29,14 +24,10 @@ export async function ensureScheduleStream(
   subject: string,
   target: StreamConfig,
 ): Promise<StreamInfo> {
-  const config: StreamConfig = {
-    name: defaultName,
-    subjects: [`${schedulePrefix}.>`, `${duePrefix}.>`],
-    storage: 'file',
-    num_replicas: Math.max(options.stream.replicas ?? 1, target.num_replicas ?? 1),
-    allow_msg_ttl: true,
-    allow_msg_schedules: true,
-  };
+  const subjects = [`${schedulePrefix}.>`, `${duePrefix}.>`];
+  // A stream with schedules cannot have `discard: new`, so it gets a `max_bytes` only if the account requires one.
+  const unlimited = createOwnConfig('delayed', defaultName, subjects, { ...options.stream, maxBytes: undefined });
+  const config = { ...unlimited, num_replicas: Math.max(unlimited.num_replicas ?? 1, target.num_replicas ?? 1) };
   const found = await api.findStream(toScheduleSubject(subject, 'id'));
   if (found !== undefined) {
     const { name, allow_msg_schedules: hasSchedules, allow_msg_ttl: hasTtls } = found.config;
@@ -62,7 +53,7 @@ export async function ensureScheduleStream(
 
 async function create(api: JetStreamApi, config: StreamConfig): Promise<StreamInfo> {
   try {
-    const created = await api.createStream({ ...config, max_age: plainMaxAgeNs });
+    const created = await api.createStream(config);
     if (created.config.allow_msg_schedules === true) return created;
   } catch (error) {
     if (!isAlreadyExists(error)) throw error;
@@ -77,21 +68,6 @@ async function create(api: JetStreamApi, config: StreamConfig): Promise<StreamIn
   // An older server behind this one ignores settings that it does not know.
   await api.deleteStream(config.name);
   throw toUnsupportedError('the server that would host the stream');
-}
-
-/** The settings that the schedule stream lacks to be as safe as a target; `undefined` if there are none. */
-export function findMissingSettings(
-  later: StreamConfig,
-  target: StreamConfig,
-  hasDurableSource: boolean,
-): Partial<StreamConfig> | undefined {
-  const { num_replicas: replicas = 1 } = target;
-  const settings = {
-    ...(replicas > (later.num_replicas ?? 1) && { num_replicas: replicas }),
-    // Any other max_age is an operator's choice.
-    ...(hasDurableSource && later.max_age === plainMaxAgeNs && { max_age: 0 }),
-  };
-  return Object.keys(settings).length === 0 ? undefined : settings;
 }
 
 /** @throws JetStreamApiError if further schedules could push older ones out of the stream */

@@ -27,7 +27,7 @@ export function toEventSubject(stored: string): string {
 export function createScheduleHeaders(subject: string, atMs: number, ttl: string | undefined): string {
   const ttlLine = ttl === undefined ? '' : `Nats-Schedule-TTL: ${ttl}\r\n`;
   const time = new Date(atMs).toISOString();
-  // `never` exempts the schedule from the stream's max_age.
+  // `never` exempts the schedule from an operator's max_age, until the server restarts.
   return `Nats-Schedule: @at ${time}\r\nNats-Schedule-Target: ${toDueSubject(subject)}\r\n${ttlName}: never\r\n${ttlLine}`;
 }
 

@@ -1,6 +1,6 @@
 import { isOlder } from '../connection/server-version.js';
 import { configurationError } from '../jetstream-api.js';
-import type { JetStreamApiError } from '../jetstream-api.js';
+import type { JetStreamApiError, StreamConfig } from '../jetstream-api.js';
 
 /**
  * `none`: no message schedules. `plain`: a stream sources due events without acks. `broken`: schedules fire, but the target
@@ -16,11 +16,19 @@ export function getDelaySupport(version: string): DelaySupport {
 }
 
 /** @throws JetStreamApiError if this server would not deliver a delayed event */
-export function assertDeliversDelayed(version: string): void {
+export function assertDeliversDelayed(version: string, later?: StreamConfig): void {
   const support = getDelaySupport(version);
   if (support === 'none') throw toUnsupportedError(`nats-server ${version}`);
-  if (support === 'broken')
-    throw configurationError(`nats-server ${version} stores delayed events but never delivers them`, upgradeAdvice);
+  if (support === 'broken') {
+    const reason = `nats-server ${version} stores delayed events but never delivers them`;
+    throw configurationError(reason, afterRepair(later, upgradeAdvice));
+  }
+}
+
+/** For advice that takes a server restart, which deletes delayed events while their stream has a `max_age`. */
+export function afterRepair(later: StreamConfig | undefined, advice: string): string {
+  if (later === undefined || (later.max_age ?? 0) === 0) return advice;
+  return `first remove the max_age of "${later.name}", or the restart deletes delayed events; then ${advice}`;
 }
 
 export function toUnsupportedError(server: string): JetStreamApiError {

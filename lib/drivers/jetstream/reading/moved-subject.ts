@@ -1,5 +1,6 @@
-import { getNextEvent, firstWhere, getLastEvent, sourceHeader } from './copied-times.js';
-import type { FoundEvent } from './copied-times.js';
+import { firstWhere, getLastEvent, getNextEvent } from '../find-event.js';
+import type { FoundEvent } from '../find-event.js';
+import { sourceHeader } from './copied-times.js';
 import { hasEvents, isForbidden, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
 import { consumerMetadata } from './service-consumer.js';

@@ -1,5 +1,9 @@
 import { expect, it } from 'vitest';
-import { assertDeliversDelayed, getDelaySupport } from '../../../../../lib/drivers/jetstream/delayed/server-support.js';
+import {
+  afterRepair,
+  assertDeliversDelayed,
+  getDelaySupport,
+} from '../../../../../lib/drivers/jetstream/delayed/server-support.js';
 
 it.each([
   ['2.11.9', 'none'],
@@ -19,4 +23,10 @@ it('rejects a server that would acknowledge a delayed event and never deliver it
   );
   expect(() => assertDeliversDelayed('2.10.29')).toThrow('nats-server 2.10.29 does not support delayed events');
   expect(() => assertDeliversDelayed('2.12.1')).not.toThrow();
+});
+
+it('advises an upgrade only after the removal of a max_age, which the restart would apply', () => {
+  const later = { name: 'later', max_age: 1 };
+  expect(afterRepair(later, 'upgrade')).toMatch(/^first remove the max_age of "later".*; then upgrade$/);
+  expect(afterRepair({ ...later, max_age: 0 }, 'upgrade')).toBe('upgrade');
 });
