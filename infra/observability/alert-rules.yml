@@ -107,6 +107,16 @@ groups:
         annotations:
           summary: '{{ $labels.job }} cannot publish: {{ $value | printf "%.0f" }} events are not known to be stored'
           description: 'Events published without the outbox are lost when the process exits.'
+      - alert: StanRequestsFail
+        # A rejection is a deliberate reply, such as an RpcException.
+        expr: >-
+          sum by (job, role, subject) (rate(stan_requests_total{outcome!~"succeeded|rejected"}[5m]))
+          / sum by (job, role, subject) (rate(stan_requests_total[5m])) > 0.1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.subject }} fail in the {{ $labels.role }} {{ $labels.job }}'
+          description: 'The label outcome of stan_requests_total says how. Check that the responding service runs, and read its log.'
       - alert: StanVersionMissing
         expr: max by (job, stream) (stan_oldest_parked_seconds) > 300
         for: 5m

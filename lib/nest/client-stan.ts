@@ -11,7 +11,10 @@ import {
   NotConnectedError,
   StanClosedError,
 } from '../core/errors/connection.js';
+import { getMetricsHooks } from '../core/observe/metrics-hooks.js';
+import type { RequestListener } from '../core/observe/metrics-hooks.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
+import type { ServiceState } from '../core/observe/service-state.js';
 import { GuardedTelemetry, getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
 import type { PublishReceipt } from '../core/options/publish.js';
@@ -64,6 +67,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   /** Called once for each connection, when its first session is open. @internal */
   onDriverConnected: ((driver: Driver) => void) | undefined;
   private readonly logger = new SafeLogger(ClientStan.name);
+  /** For the metrics. @internal */
+  readonly requestListeners = new Set<RequestListener>();
   private readonly options: ResolvedClientOptions;
   private readonly publisher: Publisher;
   private readonly requestSender: RequestSender;
@@ -83,6 +88,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     this.clientEvents = new ClientEvents(this.options.connection, this.logger);
     this.publisher = this.makePublisher();
     this.requestSender = this.makeRequestSender();
+    const metrics = getMetricsHooks(this.options.telemetry);
+    if (metrics !== undefined) this.requestListeners.add(metrics.onRequest);
     registerIdleClient(this.options.connection);
   }
 
@@ -225,6 +232,11 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     return this.listProblems().map(describeProblem);
   }
 
+  /** For the metrics. @internal */
+  readState(): ServiceState {
+    return { problems: this.listProblems(), handlers: [] };
+  }
+
   /** The records behind `problems()`. @internal */
   listProblems(): readonly Problem[] {
     if (this.connection !== undefined) return this.connection.driver.problems?.() ?? [];
@@ -326,10 +338,12 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   }
 
   private makeRequestSender(): RequestSender {
-    const { requestTimeoutMs, requests, telemetry } = this.options;
+    const { requestTimeoutMs, requests, telemetry, connection } = this.options;
     const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
+      listeners: this.requestListeners,
+      attributes: { clientId: connection.clientId, ...getServerAddress(connection.servers) },
       contracts: mergeRequestContracts(requests),
       telemetry:
         telemetry?.request === undefined
@@ -353,6 +367,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const { connection } = this;
     if (connection !== undefined) return connection;
     unregisterIdleClient(this.options.connection);
+    getMetricsHooks(this.options.telemetry)?.stateSources.add(this);
     this.missed?.retry?.cancel();
     const sinceMs = this.missed?.sinceMs ?? systemClock.nowMs();
     const driver = this.makeDriver(this.options.connection);
@@ -404,6 +419,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const isDrained = await isDoneWithin(drainTimeoutMs, this.drain());
     if (!isDrained) this.warnOfUndrained(drainTimeoutMs);
     this.publisher.abort();
+    getMetricsHooks(this.options.telemetry)?.stateSources.delete(this);
     this.missed?.retry?.cancel();
     this.missed = undefined;
     const { connection } = this;

@@ -7,7 +7,8 @@ import { NotConnectedError, StanClosedError } from '../core/errors/connection.js
 import { InvalidOptionError } from '../core/errors/options.js';
 import { getQueriedCluster, serveFailingEvents } from '../core/instances/instance-query.js';
 import type { RunningInstance } from '../core/instances/instance-query.js';
-import { getStateSources } from '../core/observe/service-state.js';
+import { getMetricsHooks } from '../core/observe/metrics-hooks.js';
+import type { RequestListener } from '../core/observe/metrics-hooks.js';
 import type { ServiceState } from '../core/observe/service-state.js';
 import { getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions, StanDriverChoice } from '../core/options/connection.js';
@@ -69,6 +70,8 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     closeSession: () => this.closeOnce(),
     onFailure: (error) => this.serverEvents.log.failed('a shutdown step', error),
   });
+  /** For the metrics. @internal */
+  readonly requestListeners = new Set<RequestListener>();
   private readonly options: ResolvedServerOptions;
   private readonly registry = new HandlerRegistry();
   private readonly serverEvents: ServerEvents;
@@ -101,7 +104,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       },
       hooks: () => this.getProcessingHooks(),
     });
-    getStateSources(this.options.telemetry)?.add(this);
+    const metrics = getMetricsHooks(this.options.telemetry);
+    metrics?.stateSources.add(this);
+    if (metrics !== undefined) this.requestListeners.add(metrics.onRequest);
     patchNest();
   }
 
@@ -147,7 +152,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
    */
   async listen(callback: (error?: unknown) => void): Promise<void> {
     this.isListening = true;
-    getStateSources(this.options.telemetry)?.add(this);
+    getMetricsHooks(this.options.telemetry)?.stateSources.add(this);
     // Nest always passes extras, and a patched Nest has attached the server by now.
     this.diagnostics.isNestUnpatched = this.hasHandlerWithExtras && !this.isAttached();
     try {
@@ -199,7 +204,12 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const driver = this.makeDriver(options.connection, clock);
     const subscriptions = new Subscriptions({ driver, clock, options, events }, this.runner);
     this.opened = subscriptions;
-    const setup = { options, log: () => events.log, hooks: () => this.getProcessingHooks() };
+    const setup = {
+      options,
+      log: () => events.log,
+      hooks: () => this.getProcessingHooks(),
+      listeners: this.requestListeners,
+    };
     const requests = requestHandlers.length === 0 ? undefined : new RequestServer(driver, requestHandlers, setup);
     this.requests = requests;
     // Added after the listeners of the subscriptions, so that the app's listeners see their updated state.
@@ -250,7 +260,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   close(): Promise<void> {
     if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.drain();
     this.isListening = false;
-    getStateSources(this.options.telemetry)?.delete(this);
+    getMetricsHooks(this.options.telemetry)?.stateSources.delete(this);
     return this.closeOnce();
   }
 

@@ -1,4 +1,3 @@
-import type { StanTelemetry } from '../options/server-and-client.js';
 import type { Problem } from '../reports/problems.js';
 
 /** What the gauges of Prometheus and OpenTelemetry read from a server or a client at each collection. */
@@ -28,9 +27,4 @@ export interface JobState {
   readonly lastDueAtMs: number;
   /** The due times that `noOverlap` has skipped. */
   readonly skippedCount: number;
-}
-
-/** Where a server or a client adds itself until it closes, if its telemetry has gauges. */
-export function getStateSources(telemetry: StanTelemetry | undefined): Set<StateSource> | undefined {
-  return (telemetry as { readonly stateSources?: Set<StateSource> } | undefined)?.stateSources;
 }

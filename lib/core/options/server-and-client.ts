@@ -351,6 +351,14 @@ export interface RequestAttributes {
   readonly subject: string;
   /** On the server: the handler's subject, which may have wildcards. */
   readonly pattern?: string;
+  /** On the server: `Class.method`. */
+  readonly handler?: string;
+  /** On the server: the queue group in which the instances share the requests. */
+  readonly queueGroup?: string | undefined;
+  readonly clientId?: string;
+  /** The host and port of the broker; set only if there is exactly one URL. */
+  readonly serverAddress?: string | undefined;
+  readonly serverPort?: number | undefined;
 }
 
 /**

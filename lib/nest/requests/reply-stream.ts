@@ -6,7 +6,7 @@ import type { Driver } from '../../core/driver/driver.js';
 import { isError } from '../../core/errors/describe.js';
 import { InvalidReplyError, InvalidRequestError } from '../../core/errors/requests.js';
 import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
-import { queueMicrotask } from '../../core/util/clock.js';
+import { queueMicrotask, systemClock } from '../../core/util/clock.js';
 import {
   internalErrorMessage,
   isPublicException,
@@ -21,6 +21,7 @@ import type { StanRequestContext } from './stan-request-context.js';
 
 /** Sends the replies to one request: every value of its handler in Nest's format, or the first one as bare JSON. */
 export class ReplyStream {
+  readonly receivedAtMs = systemClock.nowMs();
   private isEnded = false;
   /** A value waits for a microtask, so that the last one and the end of its observable share a packet, as in Nest. */
   private held: Packet | undefined;

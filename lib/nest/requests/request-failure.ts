@@ -1,9 +1,12 @@
 import { describeCauses } from '../../core/errors/cause-chain.js';
 import { describeError, isError } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
+import { InvalidRequestError, NoReplyError, NoRespondersError, ServiceError } from '../../core/errors/requests.js';
+import type { RequestOutcome } from '../../core/observe/metrics-hooks.js';
 import { logLine } from '../log/log.js';
 import type { SafeLogger } from '../log/log.js';
 import { isRpcException } from '../patches/request-exceptions.js';
+import { internalErrorMessage } from '../patches/request-exceptions.js';
 
 /**
  * Why a request has failed in the service.
@@ -34,6 +37,17 @@ export function logRequestFailure(log: SafeLogger, handler: string, subject: str
     stack: stack === undefined ? undefined : printableStack(stack),
     errorMessage: message,
   });
+}
+
+/** The outcome of a request whose caller gets this error. A reply that gives a reason is a rejection, not a fault. */
+export function classifyRequestError(error: unknown): RequestOutcome {
+  if (error instanceof NoRespondersError) return 'no_responders';
+  if (error instanceof NoReplyError) return 'no_reply';
+  if (error instanceof InvalidRequestError) return 'rejected';
+  if (error instanceof ServiceError) return error.serviceCode.startsWith('5') ? 'failed' : 'rejected';
+  if (isError(error)) return 'failed';
+  const { message = error } = (error ?? {}) as { readonly message?: unknown };
+  return message === internalErrorMessage ? 'failed' : 'rejected';
 }
 
 function explain(error: unknown): string {

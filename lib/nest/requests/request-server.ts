@@ -2,9 +2,10 @@ import type { CoreHeaders, CoreMessage } from '../../core/driver/core-nats.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { DrainTimeoutError, StanClosedError } from '../../core/errors/connection.js';
 import { ignoreRejection } from '../../core/errors/describe.js';
-import { GuardedTelemetry } from '../../core/observe/telemetry.js';
+import type { RequestListener } from '../../core/observe/metrics-hooks.js';
+import { getServerAddress, GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { isObject } from '../../core/options/rules.js';
-import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { RequestAttributes, ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import { formatCount } from '../../core/util/format.js';
@@ -30,6 +31,7 @@ export class RequestServer implements ReplyChannel {
   private readonly running = new Set<ReplyStream>();
   private readonly idle = new IdleSignal(() => this.running.size === 0);
   private readonly telemetry: GuardedTelemetry | undefined;
+  private readonly attributes: Pick<RequestAttributes, 'clientId' | 'serverAddress' | 'serverPort'>;
   private readonly warnedHandlers = new Set<RequestHandler>();
   private subscriptions: Promise<() => Promise<void>>[] = [];
   private draining: Promise<void> | undefined;
@@ -39,7 +41,8 @@ export class RequestServer implements ReplyChannel {
     private readonly handlers: readonly RequestHandler[],
     private readonly setup: RequestServerSetup,
   ) {
-    const { telemetry } = setup.options;
+    const { telemetry, connection } = setup.options;
+    this.attributes = { clientId: connection.clientId, ...getServerAddress(connection.servers) };
     if (telemetry?.request !== undefined)
       this.telemetry = new GuardedTelemetry(telemetry, (error) => this.log.failed('the telemetry', error));
     driver.on(({ type }) => {
@@ -70,6 +73,10 @@ export class RequestServer implements ReplyChannel {
   onEnded(replies: ReplyStream, failure: RequestFailure | undefined): void {
     this.running.delete(replies);
     if (failure !== undefined) logRequestFailure(this.log, replies.handler.name, replies.context.getSubject(), failure);
+    const outcome = failure === undefined ? 'succeeded' : failure.kind === 'rejected' ? 'rejected' : 'failed';
+    const tookMs = systemClock.nowMs() - replies.receivedAtMs;
+    for (const listener of this.setup.listeners)
+      listener({ role: 'server', subject: replies.handler.subject, outcome, tookMs });
     this.idle.check();
   }
 
@@ -122,9 +129,21 @@ export class RequestServer implements ReplyChannel {
       replies.send(() => (rules === undefined ? call(data) : callWithContract(rules, data, call)));
     const hooks = this.setup.hooks();
     const runWithHooks = hooks === undefined ? run : (): Promise<void> => runBetweenHooks(hooks, context, run);
-    const info = { role: 'server', subject: context.getSubject(), pattern: handler.subject } as const;
     // `onEnded()` reports a failure. Only telemetry needs the rejection.
-    ignoreRejection(this.telemetry?.request(info, toHeaderMap(headers), runWithHooks) ?? runWithHooks());
+    ignoreRejection(
+      this.telemetry?.request(this.describe(replies), toHeaderMap(headers), runWithHooks) ?? runWithHooks(),
+    );
+  }
+
+  private describe({ handler: { subject: pattern, name, queue }, context }: ReplyStream): RequestAttributes {
+    return {
+      ...this.attributes,
+      role: 'server',
+      subject: context.getSubject(),
+      pattern,
+      handler: name,
+      queueGroup: queue,
+    };
   }
 
   private warnOfEvent(handler: RequestHandler): void {
@@ -149,6 +168,7 @@ interface RequestServerSetup {
   readonly options: ResolvedServerOptions;
   readonly log: () => SafeLogger;
   readonly hooks: () => ProcessingHooks | undefined;
+  readonly listeners: ReadonlySet<RequestListener>;
 }
 
 interface Request {

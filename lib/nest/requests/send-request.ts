@@ -4,12 +4,16 @@ import { defaultIfEmpty, identity, Observable } from 'rxjs';
 import type { Observer, TeardownLogic } from 'rxjs';
 
 import type { HeaderList } from '../../core/driver/core-nats.js';
+import type { RequestListener, RequestOutcome } from '../../core/observe/metrics-hooks.js';
 import type { GuardedTelemetry } from '../../core/observe/telemetry.js';
 import { assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
 import { ExpectDurationMs, ExpectObject } from '../../core/options/rules.js';
+import type { RequestAttributes } from '../../core/options/server-and-client.js';
 import type { StanHeaders } from '../../core/payload/headers.js';
 import type { RequestRules } from '../../core/payload/request-rules.js';
+import { systemClock } from '../../core/util/clock.js';
 import type { OutgoingRequest, RequestClient } from './request-client.js';
+import { classifyRequestError } from './request-failure.js';
 import { toHeaderList, toHeaderMap } from './request-headers.js';
 import { toRequestSubject } from './request-subject.js';
 import { checkEach } from './request-validation.js';
@@ -20,12 +24,20 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
     const request = toOutgoingRequest(sender, call);
     const { subject, headers } = request;
     const scope = new AsyncResource('StanRequest');
+    const startedAtMs = systemClock.nowMs();
+    let hasReply = false;
     const run = (sent: OutgoingRequest): Promise<void> =>
       new Promise((resolve, reject) => {
         const observer: Observer<unknown> = {
-          next: (value) => scope.runInAsyncScope(() => subscriber.next(value)),
+          next: (value) => {
+            hasReply = true;
+            scope.runInAsyncScope(() => subscriber.next(value));
+          },
           error: reject,
-          complete: () => scope.runInAsyncScope(() => subscriber.complete()),
+          complete: () => {
+            hasReply = true;
+            scope.runInAsyncScope(() => subscriber.complete());
+          },
         };
         subscriber.add(exchange(sender.openClient(), sent, observer));
         // Runs after the last reply, or when the caller unsubscribes, as `firstValueFrom()` does.
@@ -33,13 +45,23 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
       });
     const runTraced = (telemetry: GuardedTelemetry): Promise<void> => {
       const carrier = toHeaderMap(headers);
-      return telemetry.request({ role: 'client', subject }, carrier, async () =>
+      return telemetry.request({ ...sender.attributes, role: 'client', subject }, carrier, async () =>
         run({ ...request, headers: addMissing(headers, toHeaderList(carrier, subject, 'request')) }),
       );
     };
     // Every request with legal arguments ends here, once: this promise rejects with the error that the caller gets.
     const outcome = sender.telemetry === undefined ? run(request) : runTraced(sender.telemetry);
-    outcome.catch((error: unknown) => scope.runInAsyncScope(() => subscriber.error(error)));
+    const report = (result: RequestOutcome): void => {
+      for (const listener of sender.listeners)
+        listener({ role: 'client', subject, outcome: result, tookMs: systemClock.nowMs() - startedAtMs });
+    };
+    outcome.then(
+      () => report(hasReply ? 'succeeded' : 'cancelled'),
+      (error: unknown) => {
+        report(classifyRequestError(error));
+        scope.runInAsyncScope(() => subscriber.error(error));
+      },
+    );
   });
 }
 
@@ -87,6 +109,8 @@ export interface RequestSender {
   readonly timeoutMs: number;
   readonly contracts: ReadonlyMap<string, RequestRules>;
   readonly telemetry: GuardedTelemetry | undefined;
+  readonly attributes: Pick<RequestAttributes, 'clientId' | 'serverAddress' | 'serverPort'>;
+  readonly listeners: ReadonlySet<RequestListener>;
   /** The metadata from Nest's dispatch hook, if any. */
   getMetadata(pattern: unknown, data: unknown): unknown;
   /** @throws StanClosedError (STAN_CLOSED) */

@@ -2,7 +2,7 @@ import type { Attributes } from '@opentelemetry/api';
 
 import { describeError, isError } from '../../core/errors/describe.js';
 import { StanError } from '../../core/errors/base.js';
-import type { HandleAbout, PublishAbout } from '../../core/options/server-and-client.js';
+import type { HandleAbout, PublishAbout, RequestAttributes } from '../../core/options/server-and-client.js';
 
 /** The low-cardinality attributes that the spans and metrics of a publish share. */
 export function publishAttributes(
@@ -30,6 +30,23 @@ export function handleAttributes(info: HandleAbout): Attributes {
       : { 'messaging.destination.template': pattern }),
     ...(queueGroup !== undefined && { 'messaging.consumer.group.name': queueGroup }),
     ...(durableName !== undefined && { 'messaging.destination.subscription.name': durableName }),
+    ...serverAttributes(serverAddress, serverPort),
+  };
+}
+
+/** Requests use core NATS, whichever broker stores the events. */
+export function requestAttributes(request: RequestAttributes): Attributes {
+  const { role, subject, pattern = subject, queueGroup, handler, clientId, serverAddress, serverPort } = request;
+  const operation = role === 'client' ? 'send' : 'process';
+  return {
+    'messaging.system': 'nats',
+    'messaging.operation.name': operation,
+    'messaging.operation.type': operation,
+    'messaging.destination.name': subject,
+    ...(pattern !== subject && { 'messaging.destination.template': pattern }),
+    ...(queueGroup !== undefined && { 'messaging.consumer.group.name': queueGroup }),
+    ...(clientId !== undefined && { 'messaging.client.id': clientId }),
+    ...(handler !== undefined && { 'code.function.name': handler }),
     ...serverAttributes(serverAddress, serverPort),
   };
 }

@@ -1,7 +1,7 @@
 import type { Attributes, Counter, Histogram, MeterProvider } from '@opentelemetry/api';
 
 import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publish.js';
-import type { StateSource } from '../../core/observe/service-state.js';
+import type { MetricsHooks } from '../../core/observe/metrics-hooks.js';
 import type {
   HandleAbout,
   HandleOutcome,
@@ -11,14 +11,14 @@ import type {
 } from '../../core/options/server-and-client.js';
 import { systemClock } from '../../core/util/clock.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
+import { countRequests, requestDescriptions } from '../request-series.js';
 import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
 import { onSettled } from './event-tracing.js';
 import { observeState } from './state-metrics.js';
 
 /** Wraps the tracing, and adds the messaging metrics of the semantic conventions. */
 export class EventMetrics implements StanTelemetry {
-  /** See `getStateSources()`. */
-  readonly stateSources = new Set<StateSource>();
+  readonly metricsHooks: MetricsHooks;
   private readonly operationDuration: Histogram;
   private readonly sent: Counter;
   private readonly consumed: Counter;
@@ -49,7 +49,12 @@ export class EventMetrics implements StanTelemetry {
       description: 'Duration of a run of a handler.',
       ...duration,
     });
-    observeState(meter, this.stateSources);
+    const onRequest = countRequests(
+      meter.createCounter('stan.requests', { description: `${requestDescriptions.count}.`, unit: '{request}' }),
+      meter.createHistogram('stan.request.duration', { description: `${requestDescriptions.duration}.`, ...duration }),
+    );
+    this.metricsHooks = { stateSources: new Set(), onRequest };
+    observeState(meter, this.metricsHooks.stateSources);
   }
 
   publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {

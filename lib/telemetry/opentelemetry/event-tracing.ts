@@ -29,7 +29,7 @@ import type {
   StanTelemetry,
 } from '../../core/options/server-and-client.js';
 import { isPromise } from '../../core/payload/codec.js';
-import { errorType, handleAttributes, publishAttributes } from './event-attributes.js';
+import { errorType, handleAttributes, publishAttributes, requestAttributes } from './event-attributes.js';
 
 /** Spans around publishes, runs of handlers and requests. */
 export class EventTracing implements StanTelemetry {
@@ -103,15 +103,12 @@ export class EventTracing implements StanTelemetry {
     open.span.end(open.endedAt);
   }
 
-  request<T>({ role, subject, pattern = subject }: RequestAttributes, headers: Map<string, string>, run: () => T): T {
+  request<T>(request: RequestAttributes, headers: Map<string, string>, run: () => T): T {
+    const { role, subject, pattern = subject } = request;
     const isClient = role === 'client';
     const parent = isClient ? context.active() : this.propagator.extract(ROOT_CONTEXT, headers, headerGetter);
     const operation = isClient ? 'send' : 'process';
-    const attributes = {
-      'messaging.system': 'nats',
-      'messaging.operation.name': operation,
-      'messaging.destination.name': subject,
-    };
+    const attributes = requestAttributes(request);
     const kind = isClient ? SpanKind.CLIENT : SpanKind.SERVER;
     const span = this.tracer().startSpan(`${operation} ${pattern}`, { kind, attributes }, parent);
     const own = trace.setSpan(parent, span);

@@ -2,6 +2,7 @@ import { Counter, Gauge, Histogram } from 'prom-client';
 import type { Aggregator, Registry } from 'prom-client';
 
 import type { DeliverySkippedEvent } from '../../core/delivery/delivery-event.js';
+import { requestDescriptions } from '../request-series.js';
 import { stateDescriptions } from '../state-series.js';
 import type { StateMetric } from '../state-series.js';
 
@@ -22,6 +23,8 @@ export class MetricSet {
   readonly publishResent;
   readonly publishPending;
   readonly publishPendingBytes;
+  readonly requests;
+  readonly requestDuration;
   readonly sessionUp;
   readonly sessionLost;
   readonly lag;
@@ -71,6 +74,11 @@ export class MetricSet {
       'subject',
     ]);
     this.publishResent = this.counter('publish_resent_total', 'Publishes that were sent again', ['subject']);
+    this.requests = this.counter('requests_total', requestDescriptions.count, ['role', 'subject', 'outcome']);
+    this.requestDuration = this.histogram('request_duration_seconds', requestDescriptions.duration, [
+      'role',
+      'subject',
+    ]);
     this.sessionLost = this.counter('session_lost_total', 'Sessions that were lost; JetStream has none', ['client']);
     this.sessionUp = this.gauge(
       'session_up',

@@ -18,7 +18,7 @@ export type StanMetricsLag = Pick<StanLag, 'of'>;
 export interface StanMetricsOptions {
   /** The servers whose handlers are measured. */
   readonly server?: ServerStan | readonly ServerStan[];
-  /** The clients whose publishes are measured. */
+  /** The clients whose publishes and requests are measured. */
   readonly client?: ClientStan | readonly ClientStan[];
   /**
    * Fetches the lag of each handler of `server` at every scrape. If the monitoring port is unreachable, the lag is

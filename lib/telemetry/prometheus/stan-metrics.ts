@@ -11,6 +11,7 @@ import { isDoneWithin } from '../../core/util/clock.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
+import { countRequests } from '../request-series.js';
 import { StateSeries } from '../state-series.js';
 import type { StateMetric } from '../state-series.js';
 import { LagCollector } from './lag-collector.js';
@@ -72,6 +73,7 @@ export class StanMetrics {
       this.undo.push(() => server.off('eventsLost', lost));
     }
     this.clients.forEach((one, index) => this.watchClient(one, toClientLabel('client', index)));
+    this.watchRequests();
   }
 
   /** Stops listening and takes the metrics out of the registry. Idempotent. */
@@ -116,6 +118,18 @@ export class StanMetrics {
     client.on('publishSettled', settled);
     this.undo.push(() => client.off('publishSettled', settled));
     this.watchConnection(client, name);
+  }
+
+  private watchRequests(): void {
+    const { requests, requestDuration } = this.set;
+    const listener = countRequests(
+      { add: (value, labels) => requests.inc(labels, value) },
+      { record: (seconds, labels) => requestDuration.observe(labels, seconds) },
+    );
+    for (const { requestListeners } of [...this.servers, ...this.clients]) {
+      requestListeners.add(listener);
+      this.undo.push(() => requestListeners.delete(listener));
+    }
   }
 
   private watchConnection(connection: ServerStan | ClientStan, client: string): void {

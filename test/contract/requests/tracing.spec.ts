@@ -27,6 +27,19 @@ contract('tracing of requests', (t) => {
     expect(handled.map((span) => span.parentSpanContext?.spanId)).toEqual(
       sent.map((span) => span.spanContext().spanId),
     );
+    const common = {
+      'messaging.system': 'nats',
+      'messaging.destination.name': `${root}.get`,
+      'server.port': t.broker.port,
+      'messaging.client.id': expect.any(String),
+    };
+    expect(sent[0]?.attributes).toMatchObject({ ...common, 'messaging.operation.type': 'send' });
+    expect(handled[0]?.attributes).toMatchObject({
+      ...common,
+      'messaging.operation.type': 'process',
+      'messaging.destination.template': `${root}.*`,
+      'messaging.consumer.group.name': expect.any(String),
+    });
     expect(handled[0]?.spanContext().spanId).toBe(activeInHandler);
     expect([...sent, ...handled].map(({ kind, status }) => [kind, status.code])).toEqual([
       [SpanKind.CLIENT, SpanStatusCode.UNSET],

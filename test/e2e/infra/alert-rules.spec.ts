@@ -19,6 +19,7 @@ const problem = (kind) => `stan_problems{job="orders",kind="${kind}",subject="ti
 const finding = (severity) => `stan_doctor_findings{job="exporter",rule="a-rule",severity="${severity}"}`;
 const job = (name, instance) =>
   `stan_job_last_${name}_timestamp_seconds{subject="ticket:created",handler="Jobs.run",instance="${instance}"}`;
+const requests = (outcome) => `stan_requests_total{job="web",role="client",subject="price.get",outcome="${outcome}"}`;
 /** Due at minute 10. */
 const dueJob = { [job('due', 'a')]: '0x9 600x90', [job('success', 'a')]: '0x100' };
 
@@ -76,6 +77,11 @@ const states = {
   StanPublishesFail: {
     fires: { [published]: '_x37 1x3' },
     silent: { [published]: '1x40' },
+  },
+  StanRequestsFail: {
+    fires: { [requests('no_responders')]: '0+2x40', [requests('succeeded')]: '0+10x40' },
+    silentIfRejected: { [requests('rejected')]: '0+9x40', [requests('failed')]: '0x40' },
+    silentInDeploy: { [requests('no_reply')]: '0x33 50x7', [requests('succeeded')]: '0+10x40' },
   },
   StanVersionMissing: { fires: { [parked]: '0+60x40' }, silent: { [parked]: '0+60x5 0x35' } },
   StanOutboxStalled: {
