@@ -7,6 +7,7 @@ import { subjectProblem } from '../options/subscription.js';
 import { encodeHeaders } from '../payload/headers.js';
 import { isDoneWithin } from '../util/clock.js';
 import { PeriodicTask } from '../util/periodic-task.js';
+import { WarningFilter } from '../util/warning-filter.js';
 import { publishAttempt } from './cron-channel.js';
 import type { CronChannelSetup } from './cron-channel.js';
 
@@ -25,7 +26,7 @@ export class StoredSchedules {
   private since = '';
   private isDeclared = false;
   private firstAttempt: Promise<unknown> | undefined;
-  private hasWarned = false;
+  private readonly warnings = new WarningFilter();
 
   constructor(private readonly setup: StoredSchedulesSetup) {
     this.subject = getSchedulesSubject(setup.service);
@@ -103,8 +104,7 @@ export class StoredSchedules {
   }
 
   private warn(reason: string): void {
-    if (this.hasWarned || !this.task.isStarted) return;
-    this.hasWarned = true;
+    if (!this.task.isStarted || !this.warnings.allows()) return;
     this.setup.warn(
       `the schedules are not stored on "${this.subject}" yet, so a job's first run is lost if the service is down at ` +
         `that time: ${reason}`,

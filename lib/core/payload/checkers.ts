@@ -1,8 +1,7 @@
-import type { ValidationError, ValidatorOptions } from 'class-validator';
+import type { MetadataStorage, ValidationError, ValidatorOptions } from 'class-validator';
 
 import { InvalidOptionError } from '../errors/options.js';
 import type { PayloadIssue } from '../errors/publish.js';
-import { guardPromises } from './async-constraints.js';
 import classPackages from './class-packages.cjs';
 import { isPromise } from './codec.js';
 import { TypeOnlyPayload, boundIssues } from './schemas.js';
@@ -124,4 +123,38 @@ function flatten(errors: readonly ValidationError[], parent: string): PayloadIss
 function notInstalled(name: string, option: string, owner: Owner): (cause: unknown) => InvalidOptionError {
   return (cause) =>
     new InvalidOptionError(option, `${name} beside a class: npm i ${name}`, undefined, { owner, cause });
+}
+
+/**
+ * Runs class-validator's `validate()`. If one validator throws, it abandons the promises of earlier ones, and their rejections
+ * would end the process. No public API reaches those promises, so the storage hands out wrapped constraints during this call.
+ */
+function guardPromises<T>(storage: MetadataStorage, validate: () => Promise<T>): Promise<T> {
+  const own = Object.getOwnPropertyDescriptor(storage, 'getTargetValidatorConstraints');
+  const getConstraints = storage.getTargetValidatorConstraints.bind(storage);
+  let hasThrown = false;
+  // An abandoned promise never settles: after `false`, class-validator would build a message, which may throw.
+  const guard = (result: boolean | Promise<boolean>): boolean | Promise<boolean> =>
+    isPromise(result)
+      ? Promise.resolve(result).finally(() => (hasThrown ? new Promise(() => undefined) : undefined))
+      : result;
+  storage.getTargetValidatorConstraints = (target) =>
+    getConstraints(target).map((constraint) => ({
+      target: constraint.target,
+      name: constraint.name,
+      async: constraint.async,
+      instance: {
+        defaultMessage: (args) => constraint.instance.defaultMessage?.(args) ?? '',
+        validate: (value, args) => guard(constraint.instance.validate(value, args)),
+      },
+    }));
+  try {
+    return validate();
+  } catch (error) {
+    hasThrown = true;
+    throw error;
+  } finally {
+    if (own === undefined) Reflect.deleteProperty(storage, 'getTargetValidatorConstraints');
+    else Object.defineProperty(storage, 'getTargetValidatorConstraints', own);
+  }
 }

@@ -7,6 +7,7 @@ import type { MessageKind } from '../errors/publish.js';
 import type { StanDeserializer, StanSerializer } from '../options/server-and-client.js';
 import { encodeText } from '../util/encoded-data.js';
 import type { EncodedData } from '../util/encoded-data.js';
+import { WarningFilter } from '../util/warning-filter.js';
 import { decodeHeaders, isHeaderName } from './headers.js';
 import { findLosses, recordLosses, findUnserializablePath } from './json-limits.js';
 import type { Loss } from './json-limits.js';
@@ -57,16 +58,10 @@ export function createEncoder(serializer: StanSerializer | undefined, warn?: (te
 /** Logs a warning once for each subject and topic. */
 export type WarnOnce = (subject: string, topic: string, text: string) => void;
 
-/** Bounds memory when subjects or property names are dynamic. */
-const maxWarnings = 200;
-
 export function oncePerTopic(warn: (text: string) => void): WarnOnce {
-  const warned = new Set<string>();
+  const warnings = new WarningFilter();
   return (subject, topic, text) => {
-    const key = JSON.stringify([subject, topic]);
-    if (warned.has(key) || warned.size >= maxWarnings) return;
-    warned.add(key);
-    warn(text);
+    if (warnings.allows(JSON.stringify([subject, topic]))) warn(text);
   };
 }
 

@@ -3,6 +3,7 @@ import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { describeProblem } from '../../core/reports/problems.js';
 import type { Problem } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
@@ -29,7 +30,7 @@ export class ServiceDiagnostics {
   readonly server: ServerStan;
   readonly missing: readonly string[];
   readonly log = new SafeLogger(ServerStan.name);
-  private hasLoggedMissing = false;
+  private readonly warnings = new WarningFilter();
   private starting: Promise<void> | undefined;
   /** Set if another service of the app runs the handlers. */
   private isDelegated = false;
@@ -75,8 +76,7 @@ export class ServiceDiagnostics {
   }
 
   private logMissingVariables(): void {
-    if (this.hasLoggedMissing || this.missing.length === 0) return;
-    this.hasLoggedMissing = true;
+    if (this.missing.length === 0 || !this.warnings.allows()) return;
     this.log.warn(`not set in the environment: ${this.missing.join(', ')}`);
   }
 

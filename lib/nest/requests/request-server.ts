@@ -10,6 +10,7 @@ import { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import { formatCount } from '../../core/util/format.js';
 import { IdleSignal } from '../../core/util/synchronization.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 import { runBetweenHooks } from '../handlers/processing-hooks.js';
 import type { ProcessingHooks } from '../handlers/processing-hooks.js';
 import type { SafeLogger } from '../log/log.js';
@@ -32,7 +33,7 @@ export class RequestServer implements ReplyChannel {
   private readonly idle = new IdleSignal(() => this.running.size === 0);
   private readonly telemetry: GuardedTelemetry | undefined;
   private readonly attributes: Pick<RequestAttributes, 'clientId' | 'serverAddress' | 'serverPort'>;
-  private readonly warnedHandlers = new Set<RequestHandler>();
+  private readonly warnings = new WarningFilter();
   private subscriptions: Promise<() => Promise<void>>[] = [];
   private draining: Promise<void> | undefined;
 
@@ -147,8 +148,7 @@ export class RequestServer implements ReplyChannel {
   }
 
   private warnOfEvent(handler: RequestHandler): void {
-    if (this.warnedHandlers.has(handler)) return;
-    this.warnedHandlers.add(handler);
+    if (!this.warnings.allows(handler)) return;
     this.log.warn(
       `${handler.name} ignores events on "${handler.subject}": call it with send(), or handle them with @StanEventPattern`,
     );
