@@ -21,7 +21,6 @@ import {
   StanClosedError,
   SubscribeFailedError,
 } from '../../core/errors/connection.js';
-import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { Problem } from '../../core/reports/problems.js';
 import { isDoneWithin, queueMicrotask, setImmediate } from '../../core/util/clock.js';
@@ -78,7 +77,6 @@ export class StanDriver implements Driver {
    */
   private possibleRestartCount = 0;
   private attemptCount = 0;
-  private readonly warnedMembers = new Set<string>();
   private unregister: () => void = () => undefined;
 
   constructor(
@@ -231,7 +229,7 @@ export class StanDriver implements Driver {
       onSilent: () => this.serverSilent(session),
       onResponsive: (silentMs) => this.serverResponsive(session, silentMs),
       onLost: (error, isUnknownClient) => this.sessionLost(session, error, isUnknownClient),
-      onWarning: (error) => this.warn(error),
+      onWarning: (error) => this.reconnector.emit({ type: 'warning', error }),
       onRefused: (error) => this.reconnector.report('login', { kind: 'connection' }, error),
       onReconnectFailed: (error, retryInMs) => this.reconnector.reconnectFailed(error, retryInMs),
       onForbidden: (subject, action) => this.reportForbidden(subject, action),
@@ -356,15 +354,6 @@ export class StanDriver implements Driver {
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
     this.reconnector.report(`permission ${subject}`, { kind: 'permission' }, error, permissionProblemMs);
-  }
-
-  /** Warns only once about each missing member of the installed packages, since it is missing in every session. */
-  private warn(error: StanError): void {
-    if (error instanceof IncompatibleDependencyError) {
-      if (this.warnedMembers.has(error.member)) return;
-      this.warnedMembers.add(error.member);
-    }
-    this.reconnector.emit({ type: 'warning', error });
   }
 
   private async end(withinMs: number): Promise<void> {
