@@ -4,9 +4,8 @@ import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
 import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
-import { formatCount } from '../../core/util/format.js';
+import { formatAge, formatCount } from '../../core/util/format.js';
 import { findControl } from '../pauses/control-channel.js';
-import { formatAge } from '../shared/format.js';
 import { findProblems, isHandlerStall, toFinding } from './reported-problems.js';
 import type { Observation, Snapshot } from './snapshot.js';
 

@@ -1,5 +1,3 @@
-export { formatAge } from '../../core/util/format.js';
-
 /** Drops the milliseconds of an ISO 8601 time. */
 export function formatTime(time: string): string {
   return time.replace(/\.\d+Z$/, 'Z');

@@ -1,6 +1,7 @@
 import type { StanError } from '../errors/base.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
+import { formatAge } from '../util/format.js';
 
 /** The reasons why work is not getting done. While there are any, health is `degraded`. */
 export class ProblemRegistry {
@@ -150,11 +151,6 @@ export interface Stall extends Pick<Problem, 'remedy' | 'command'> {
 export function toStallProblem(scope: Omit<Problem, 'kind' | 'cause'>, stall: Stall): Problem {
   const { work, forMs, lastError, remedy, command } = stall;
   const error = lastError === undefined ? '' : `; last error: ${lastError}`;
-  const cause = `${work} has been stalled for ${formatDuration(forMs)}: ${stall.cause}${error}`;
+  const cause = `${work} has been stalled for ${formatAge(forMs)}: ${stall.cause}${error}`;
   return { ...scope, kind: 'stall', cause, remedy, command };
-}
-
-function formatDuration(ms: number): string {
-  if (ms < 1_000) return `${Math.round(ms)} ms`;
-  return ms < 120_000 ? `${Math.floor(ms / 1_000)} s` : `${Math.floor(ms / 60_000)} min`;
 }

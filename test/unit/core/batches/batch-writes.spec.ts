@@ -33,7 +33,7 @@ it('reports a write that hangs, and frees its slot once its event is dead-letter
   expect(problems.list().map(describeProblem)).toEqual([]);
   vi.advanceTimersByTime(100);
   expect(problems.list().map(describeProblem)).toEqual([
-    expect.stringContaining('"viewed" in Views.viewed has been stalled for 3 s'),
+    expect.stringContaining('"viewed" in Views.viewed has been stalled for 3s'),
   ]);
   expect(slots.hasFree()).toBe(false);
 

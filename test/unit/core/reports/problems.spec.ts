@@ -68,7 +68,7 @@ describe('stalls', () => {
   it('are described with their duration, cause and last error', () => {
     const stall = { work: '"orders"', forMs: 185_000, cause: 'event 7 keeps failing', lastError: 'timeout' };
     expect(describeProblem(toStallProblem({}, stall))).toBe(
-      '"orders" has been stalled for 3 min: event 7 keeps failing; last error: timeout',
+      '"orders" has been stalled for 3m 5s: event 7 keeps failing; last error: timeout',
     );
   });
 });

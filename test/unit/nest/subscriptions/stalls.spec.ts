@@ -86,7 +86,7 @@ describe('failing events', () => {
     vi.advanceTimersByTime(ackWaitMs);
     await deliver([1, 2, 3], 3);
     const stall =
-      /^"ticket" in .* has been stalled for 90 s: event 1 \(and 2 more\) keeps failing.*all 3 slots.*Error: no database/;
+      /^"ticket" in .* has been stalled for 1m 30s: event 1 \(and 2 more\) keeps failing.*all 3 slots.*Error: no database/;
     expect(server.problems()).toEqual([expect.stringMatching(stall)]);
     expect((await new StanHealthIndicator({ server }).check()).stan.status).toBe('degraded');
 
@@ -107,7 +107,7 @@ describe('failing events', () => {
       await deliver([sequence]);
       vi.advanceTimersByTime(ackWaitMs);
     }
-    expect(server.problems()).toEqual([expect.stringContaining('stalled for 90 s: event 3 keeps failing')]);
+    expect(server.problems()).toEqual([expect.stringContaining('stalled for 1m 30s: event 3 keeps failing')]);
   });
 
   it('are not a stall once another member has them', async () => {
@@ -196,7 +196,7 @@ describe('a handler that hangs', () => {
       expect(server.problems()).toEqual([]);
       vi.advanceTimersByTime(1);
       expect(server.problems()).toEqual([
-        expect.stringContaining('for 90 s: event 1 has not returned from the handler'),
+        expect.stringContaining('for 1m 30s: event 1 has not returned from the handler'),
       ]);
     },
   );
