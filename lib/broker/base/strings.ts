@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 
-const slotCount = 128;
+const bucketCount = 128;
 const maxLength = 128;
 
 /**
@@ -8,29 +8,29 @@ const maxLength = 128;
  * and finding one costs less than decoding and hashing it again. Keeps a fixed number of short strings.
  */
 export class StringCache {
-  private readonly slots: string[] = Array<string>(slotCount).fill('');
+  private readonly buckets: string[] = Array<string>(bucketCount).fill('');
 
   constructor(private readonly encoding: 'latin1' | 'utf8') {}
 
   read(bytes: Buffer, start: number, end: number): string {
     const length = end - start;
     if (length === 0 || length > maxLength) return bytes.toString(this.encoding, start, end);
-    const slot = hashToSlot(bytes, start, end);
-    const known = this.slots[slot];
+    const bucket = hashToBucket(bytes, start, end);
+    const known = this.buckets[bucket];
     if (known !== undefined && isSameString(known, bytes, start, end)) return known;
     const decoded = bytes.toString(this.encoding, start, end);
     // The comparison assumes one byte per character; in UTF-8 that holds if there are as many characters as bytes.
-    if (decoded.length === length) this.slots[slot] = decoded;
+    if (decoded.length === length) this.buckets[bucket] = decoded;
     return decoded;
   }
 }
 
 /** Names in use at the same time mostly differ in their last characters. */
-function hashToSlot(bytes: Buffer, start: number, end: number): number {
+function hashToBucket(bytes: Buffer, start: number, end: number): number {
   const last = bytes[end - 1] ?? 0;
   const lastButOne = bytes[Math.max(end - 2, start)] ?? 0;
   const lastButTwo = bytes[Math.max(end - 3, start)] ?? 0;
-  return (end - start + last + lastButOne * 7 + lastButTwo * 31) % slotCount;
+  return (end - start + last + lastButOne * 7 + lastButTwo * 31) % bucketCount;
 }
 
 function isSameString(cached: string, bytes: Buffer, start: number, end: number): boolean {

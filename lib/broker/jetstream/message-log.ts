@@ -12,21 +12,21 @@ export interface StoredMessage {
   readonly expiresMs: number | undefined;
 }
 
-/** The array is compacted once this many leading slots are empty. */
-const maxRemovedSlots = 1_024;
+/** The array is compacted once this many leading entries are empty. */
+const maxRemovedEntries = 1_024;
 
 /** The messages of a stream in the order of their sequences, which may have gaps. */
 export class MessageLog {
-  private slots: (StoredMessage | undefined)[] = [];
-  /** The sequence of the first slot. */
-  private slotsFrom: number;
+  private entries: (StoredMessage | undefined)[] = [];
+  /** The sequence of the first entry. */
+  private entriesFrom: number;
   private first: number;
   private readonly bySubject = new Map<string, Set<number>>();
   count = 0;
   bytes = 0;
 
   constructor(firstSequence: number) {
-    this.slotsFrom = firstSequence;
+    this.entriesFrom = firstSequence;
     this.first = firstSequence;
   }
 
@@ -36,13 +36,13 @@ export class MessageLog {
   }
 
   get lastSequence(): number {
-    return this.slotsFrom + this.slots.length - 1;
+    return this.entriesFrom + this.entries.length - 1;
   }
 
   /** Skipped sequences stay empty. */
   append(message: StoredMessage): void {
     while (this.lastSequence < message.sequence - 1) this.skip();
-    this.slots.push(message);
+    this.entries.push(message);
     this.count += 1;
     this.bytes += getStoredSize(message);
     const sequences = this.bySubject.get(message.subject);
@@ -53,18 +53,18 @@ export class MessageLog {
 
   /** Consumes a sequence without storing a message. */
   skip(): void {
-    this.slots.push(undefined);
+    this.entries.push(undefined);
     this.moveFirst();
   }
 
   get(sequence: number): StoredMessage | undefined {
-    return this.slots[sequence - this.slotsFrom];
+    return this.entries[sequence - this.entriesFrom];
   }
 
   remove(sequence: number): StoredMessage | undefined {
     const message = this.get(sequence);
     if (message === undefined) return undefined;
-    this.slots[sequence - this.slotsFrom] = undefined;
+    this.entries[sequence - this.entriesFrom] = undefined;
     this.count -= 1;
     this.bytes -= getStoredSize(message);
     const sequences = this.bySubject.get(message.subject);
@@ -109,9 +109,9 @@ export class MessageLog {
 
   private moveFirst(): void {
     while (this.first <= this.lastSequence && this.get(this.first) === undefined) this.first += 1;
-    if (this.first - this.slotsFrom < maxRemovedSlots) return;
-    this.slots = this.slots.slice(this.first - this.slotsFrom);
-    this.slotsFrom = this.first;
+    if (this.first - this.entriesFrom < maxRemovedEntries) return;
+    this.entries = this.entries.slice(this.first - this.entriesFrom);
+    this.entriesFrom = this.first;
   }
 }
 
