@@ -145,7 +145,7 @@ export class TrackedEvent implements PendingMessage {
 
   /** The message has arrived again while the event is here. */
   renew(message: DriverMessage, nowMs: number): void {
-    if (this.current === 'queued') this.discount();
+    this.discount();
     this.latest = message;
     this.latestAtMs = this.ackWaitFromMs = nowMs;
     if (this.settled) message.ack();

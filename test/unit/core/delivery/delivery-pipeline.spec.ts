@@ -64,12 +64,14 @@ describe('an event that is redelivered while its handler runs', () => {
 });
 
 describe('a redelivery of a running event', () => {
-  it('counts as a failed delivery when the handler fails', async () => {
+  it('does not count as a failed delivery when the handler fails', async () => {
     const harness = new PipelineHarness({ ackWaitMs });
     await harness.arrive(1);
     await harness.arrive(1, { redeliveryCount: 1 });
     await harness.lastRun().fail(new Error('slow and wrong'));
-    expect(harness.eventsOf('handlerError')).toMatchObject([{ deliveries: 2 }]);
+    await harness.arrive(1, { redeliveryCount: 2 });
+    await harness.lastRun().fail(new Error('wrong again'));
+    expect(harness.eventsOf('handlerError')).toMatchObject([{ deliveries: 1 }, { deliveries: 2 }]);
   });
 
   it('is acked immediately if the handler has acked manually', async () => {
