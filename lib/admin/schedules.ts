@@ -2,8 +2,10 @@ import { encodeManualRun, isScheduledEvent } from '../core/cron/cron-event.js';
 import { parseSchedules } from '../core/cron/stored-schedules.js';
 import type { StoredSchedule } from '../core/cron/stored-schedules.js';
 import { AdminError } from '../core/errors/admin.js';
+import type { FailingEvent, RunningInstance } from '../core/instances/instance-query.js';
 import { getSchedulesSubject } from '../core/options/service.js';
 import { subjectProblem } from '../core/options/subscription.js';
+import { decodeHeaders } from '../core/payload/headers.js';
 import { getServiceName, ownSubscriptions } from '../core/reports/channel-info.js';
 import type { ChannelInfo } from '../core/reports/channel-info.js';
 import { listReportedSchedules } from '../core/reports/handler-timing.js';
@@ -13,12 +15,14 @@ import type { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
 import { EventTracer } from './events/event-tracer.js';
 import type { TraceSetup } from './events/event-tracer.js';
 import * as is from './shared/arguments.js';
-import { readConcurrency, readLast } from './shared/channel-reader.js';
+import { readConcurrency, readFirst, readLast } from './shared/channel-reader.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import type { AdminContext } from './shared/context.js';
 import { Deadline } from './shared/deadline.js';
 import { Failures } from './shared/failures.js';
+import { toIsoTime } from './shared/format.js';
 import { ignoreUnavailable, readChannels, requireChannel } from './shared/session.js';
+import { Retries } from './waiting/retries.js';
 
 export class Schedules implements Api.StanAdminSchedules {
   constructor(
@@ -35,16 +39,16 @@ export class Schedules implements Api.StanAdminSchedules {
     const listed = failures.list.length === 0 && { channels };
     const selected = channels.filter(({ subject }) => subject === (query.subject ?? subject));
     const page = is.slicePage(await this.findJobs(selected, query.service, failures), query);
-    const items = await inParallel(page.items, readConcurrency, async ({ channel, item }) => {
-      const read = (): Promise<Api.ScheduleRun | undefined> =>
-        this.readLastRun(channel, item, { ...listed, failures, deadline });
+    const items = await inParallel(page.items, readConcurrency, async (job) => {
+      const { channel, item } = job;
+      const read = (): Promise<Api.ScheduleRun | undefined> => this.readLastRun(job, { ...listed, failures, deadline });
       return { ...item, lastRun: await failures.attempt('broker', channel.subject, read) };
     });
     return { ...page, items, unavailable: failures.list };
   }
 
   async run(request: Api.ScheduleRunRequest): Promise<Api.ScheduleRunResult> {
-    const rules = { subject: is.required(is.subject), service: is.text };
+    const rules = { subject: is.required(is.subject), service: is.text, force: is.flag };
     is.assertRequest('schedules.run', request, rules);
     const { subject, service } = request;
     const { session } = this.context;
@@ -63,14 +67,39 @@ export class Schedules implements Api.StanAdminSchedules {
     // Read again, since waiting for the instances has taken a second.
     const channel = await requireChannel(source, subject);
     const own = ownSubscriptions(channel, item.service);
-    if (item.noOverlap && own.some(({ total }) => total > 0))
-      throw new AdminError('STAN_REJECTED', `"${subject}" has noOverlap, and its previous run has not ended`);
+    const isWaiting = own.every(({ isOffline, pausedUntil }) => isOffline || pausedUntil !== undefined);
+    const warnings = isWaiting ? [`"${item.service}" is stopped or has paused "${subject}", so the run waits`] : [];
+    if (item.noOverlap && own.some(({ total }) => total > 0)) {
+      const dueAt = await this.redeliver(job, request.force === true);
+      return { done: 1, remaining: 0, warnings, dueAt, isRedelivery: true };
+    }
     const dueAt = new Date().toISOString();
     const { data, headerText } = encodeManualRun(subject, item, dueAt, await this.readLast(channel));
     await (await session.connect()).publish(subject, data, headerText);
-    const isWaiting = own.every(({ isOffline, pausedUntil }) => isOffline || pausedUntil !== undefined);
-    const warnings = isWaiting ? [`"${item.service}" is stopped or has paused "${subject}", so the run waits`] : [];
     return { done: 1, remaining: 0, warnings, dueAt };
+  }
+
+  /** A new run would overlap with the redelivery of the unfinished one. Resolves with the `dueAt` of that run. */
+  private async redeliver(
+    { channel, item: { service, subject }, activity, failed }: Job,
+    force: boolean,
+  ): Promise<string> {
+    const { session } = this.context;
+    const notEnded = `"${subject}" has noOverlap, and its previous run has not ended`;
+    const pending = ownSubscriptions(channel, service).find(({ unacked }) => unacked > 0);
+    if (pending === undefined || activity === 'running') throw new AdminError('STAN_REJECTED', notEnded);
+    const event = await readFirst((await session.connect()).driver, subject, (pending.handledUpTo ?? 0) + 1);
+    const failure = failed.find(({ sequence }) => sequence === event?.sequence);
+    if ((failure === undefined || activity === 'unknown') && !force) {
+      const advice = `${notEnded}, but no instance reports running it; if its instance has crashed, repeat this with`;
+      throw new AdminError('STAN_REJECTED', `${advice} force: true`, { commandMessage: `${advice} --force` });
+    }
+    if (event === undefined) throw new AdminError('STAN_REJECTED', notEnded);
+    // The retry record of a backoff must show that its event is due.
+    const { done } = await new Retries(this.context).retry({ service, subject, sequences: [event.sequence] });
+    if (done === 0 && (await (await session.channels()).redeliver?.(pending, event.sequence)) !== true)
+      throw new AdminError('STAN_REJECTED', `${notEnded}: it has just been redelivered`);
+    return decodeHeaders(event.headerText).get('id') ?? event.storedAt.toISOString();
   }
 
   /** A job counts while its durable exists. Instances of earlier releases report their schedules, but store none. */
@@ -82,7 +111,7 @@ export class Schedules implements Api.StanAdminSchedules {
     const services = [...new Set(channels.flatMap(({ subscriptions }) => subscriptions.map(getServiceName)))]
       .filter((service) => service === (only ?? service))
       .sort();
-    const [{ instances }, stored] = await Promise.all([
+    const [{ instances, events }, stored] = await Promise.all([
       this.context.instances.query(),
       inParallel(services, readConcurrency, (service) =>
         failures.attempt('broker', getSchedulesSubject(service), () => this.readStored(service)),
@@ -99,8 +128,8 @@ export class Schedules implements Api.StanAdminSchedules {
         const schedule = running ?? record;
         if (schedule === undefined) return [];
         // An instance that may not publish to `_INBOX.>` runs its jobs, but cannot reply.
-        const hasReplied = instances.some((instance) => instance.services.includes(service));
-        const presumed = !hasReplied && own.some(({ isOffline }) => !isOffline) ? 'active' : 'stopped';
+        const replied = instances.filter((instance) => instance.services.includes(service));
+        const presumed = replied.length === 0 && own.some(({ isOffline }) => !isOffline) ? 'active' : 'stopped';
         const unreported = record?.isOff === true ? 'off' : presumed;
         const item: Api.ScheduleItem = {
           service,
@@ -111,7 +140,9 @@ export class Schedules implements Api.StanAdminSchedules {
           state: running === undefined ? unreported : 'active',
           nextDueAt: running?.nextDueAt,
         };
-        return [{ channel, item }];
+        const activity = presumed === 'active' ? 'unknown' : getActivity(replied, item);
+        const failed = events.filter((one) => one.service === service && one.subject === subject);
+        return [{ channel, item, activity, failed }];
       }),
     );
   }
@@ -125,8 +156,7 @@ export class Schedules implements Api.StanAdminSchedules {
   }
 
   private async readLastRun(
-    listed: ChannelInfo,
-    { service, subject }: Api.ScheduleItem,
+    { channel: listed, item: { service, subject }, activity, failed }: Job,
     setup: Omit<TraceSetup, 'channel'>,
   ): Promise<Api.ScheduleRun | undefined> {
     const last = await this.readLast(listed);
@@ -139,7 +169,13 @@ export class Schedules implements Api.StanAdminSchedules {
     const deadLetter = event?.deadLetters.findLast((one) => one.service === service);
     const error = state === 'dead-lettered' ? deadLetter?.error.message : failure?.error;
     const { sequence, storedAt } = last;
-    return { sequence, storedAt: storedAt.toISOString(), isManual: !isScheduledEvent(last), state, error };
+    const run = { sequence, storedAt: storedAt.toISOString(), isManual: !isScheduledEvent(last), state, error };
+    // The instances have replied before the last event was read, and a new one may have started since.
+    const wasSent = ownSubscriptions(listed, service).some(({ lastSent }) => lastSent >= sequence);
+    if (activity !== 'idle' || !wasSent || (state !== 'sent' && state !== 'failing')) return run;
+    const { retryInMs } = failed.find((one) => one.sequence === sequence) ?? {};
+    const retryAt = retryInMs !== undefined && retryInMs > 0 && { retryAt: toIsoTime(Date.now() + retryInMs) };
+    return { ...run, awaitsRedelivery: true, ...retryAt };
   }
 
   /** Reading an empty channel would wait for a timeout. */
@@ -151,4 +187,16 @@ export class Schedules implements Api.StanAdminSchedules {
 interface Job {
   readonly channel: ChannelInfo;
   readonly item: Api.ScheduleItem;
+  /** Whether an instance has an event of the job. `unknown` if the service reads the subject, but does not reply. */
+  readonly activity: 'running' | 'idle' | 'unknown';
+  /** The events that instances report as failed. */
+  readonly failed: readonly FailingEvent[];
+}
+
+function getActivity(instances: readonly RunningInstance[], { service, subject }: Api.ScheduleItem): Job['activity'] {
+  const isBusy = instances
+    .flatMap(({ handlers = [] }) => handlers)
+    .some((one) => one.service === service && one.subject === subject && one.running + one.waiting > 0);
+  if (isBusy) return 'running';
+  return instances.every(({ handlers }) => handlers !== undefined) ? 'idle' : 'unknown';
 }

@@ -1,4 +1,4 @@
-import type { EventState, ScheduleItem } from '../admin/index.js';
+import type { EventState, ScheduleItem, ScheduleRun } from '../admin/index.js';
 import { formatTime } from '../admin/shared/format.js';
 import { printUnavailable, printWarnings, withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
@@ -11,6 +11,7 @@ import { createProgram, onRun, runProgram, toSubject } from './shared/program.js
 interface ScheduleFlags extends ConnectionFlags {
   readonly service?: string;
   readonly json?: boolean;
+  readonly force?: boolean;
 }
 
 /** Runs `nestjs-stan schedules`: lists the `@StanCron` jobs, or runs one now. */
@@ -31,12 +32,14 @@ export function runSchedules(argv: readonly string[], io: CliIo): Promise<number
 
   const run = addConnectionFlags(program.command('run').description('run a job now; its schedule does not move'), io)
     .argument('<subject>', 'the subject of the job', toSubject)
-    .option('--service <name>', 'fail unless the job belongs to this service');
+    .option('--service <name>', 'fail unless the job belongs to this service')
+    .option('--force', 'with noOverlap, redeliver a run that no instance knows of, as after a crash');
   onRun(run, async (subject: string, flags: ScheduleFlags) => {
-    const { service } = flags;
-    const { dueAt, warnings } = await withAdmin(flags, io, (admin) => admin.schedules.run({ subject, service }));
+    const request = { subject, service: flags.service, force: flags.force };
+    const { dueAt, warnings, isRedelivery } = await withAdmin(flags, io, (admin) => admin.schedules.run(request));
     printWarnings(io, warnings);
-    printLine(io.stdout, `published a run of "${subject}" with dueAt ${dueAt}; "schedules list" shows its result`);
+    const action = isRedelivery === true ? 'redelivered the unfinished run' : 'published a run';
+    printLine(io.stdout, `${action} of "${subject}" with dueAt ${dueAt}; "schedules list" shows its result`);
   });
 
   return runProgram(program, argv, io);
@@ -51,6 +54,12 @@ function toCells({ subject, service, expression, timeZone, state, nextDueAt, las
   const job = [subject, service, `${expression} (${timeZone})`, formatTime(nextDueAt ?? state)];
   if (lastRun === undefined) return [...job, 'none', ''];
   const { storedAt, isManual, error } = lastRun;
-  const result = (openResults[lastRun.state] ?? lastRun.state) + (error === undefined ? '' : `: ${error}`);
+  const result = describeState(lastRun) + (error === undefined ? '' : `: ${error}`);
   return [...job, formatTime(storedAt) + (isManual ? ' (manual)' : ''), result];
+}
+
+function describeState({ state, awaitsRedelivery, retryAt }: ScheduleRun): string {
+  const result = openResults[state] ?? state;
+  if (awaitsRedelivery !== true) return result;
+  return `${result}, waits for redelivery${retryAt === undefined ? '' : ` (by ${formatTime(retryAt)})`}`;
 }

@@ -9,7 +9,8 @@ export interface StanAdminSchedules {
   /** Sorted by service and subject. */
   list(query?: ScheduleQuery): Promise<SchedulePage>;
   /**
-   * Runs a job now, without moving its schedule. Resolves once the event is stored.
+   * Runs a job now, without moving its schedule. Resolves once the event is stored. If a job with `noOverlap` waits for
+   * the redelivery of a failed run, that run is redelivered instead.
    * @throws AdminError (STAN_NOT_FOUND) if the subject has no schedule; (STAN_REJECTED) if a job with `noOverlap` is running
    */
   run(request: ScheduleRunRequest): Promise<ScheduleRunResult>;
@@ -57,6 +58,10 @@ export interface ScheduleRun {
   readonly state: EventState;
   /** Why it is `failing` or `dead-lettered`. */
   readonly error?: string | undefined;
+  /** Set if it was delivered and is unacked, but no instance reports running the job, as after a failure or a crash. */
+  readonly awaitsRedelivery?: true;
+  /** When that redelivery is due at the latest, if the instance in which it failed has replied. */
+  readonly retryAt?: string;
 }
 
 /** @publicApi */
@@ -64,10 +69,18 @@ export interface ScheduleRunRequest {
   readonly subject: string;
   /** Rejects the request unless the job belongs to this service. */
   readonly service?: string | undefined;
+  /**
+   * With `noOverlap`, also redelivers a run that no instance knows of, as after a crash. An instance that cannot reply,
+   * because its event loop is blocked, may still be running it.
+   * @defaultValue false
+   */
+  readonly force?: boolean | undefined;
 }
 
 /** @publicApi */
 export interface ScheduleRunResult extends ActionResult {
-  /** The payload's `dueAt` and the event's id: the time of the request. */
+  /** The payload's `dueAt` and the event's id: the time of the request, unless an earlier run is redelivered. */
   readonly dueAt: string;
+  /** Set if the previous run is redelivered instead of a new one being published. */
+  readonly isRedelivery?: true;
 }

@@ -18,6 +18,11 @@ export interface ChannelSource {
    * number of subscriptions affected. Omitted if the broker cannot pause.
    */
   pauseService?(subject: string, service: string, until: Date | undefined): Promise<number>;
+  /**
+   * Has an unacked event redelivered to a service now, even if it is running. Resolves with false if the subscription has
+   * had a delivery since it was read. Omitted for STAN, which has no naks.
+   */
+  redeliver?(subscription: SubscriptionFacts, sequence: number): Promise<boolean>;
   /** Deletes a service's durables on a subject. Omitted for STAN, where unsubscribing does that. */
   removeService?(subject: string, service: string): Promise<number>;
 }

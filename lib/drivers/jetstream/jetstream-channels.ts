@@ -28,6 +28,9 @@ const legalStreamName = /^[^\s.*>/\\]{1,255}$/;
 /** Added to the ack wait when deciding whether a client without pull requests is still working. */
 const graceMs = 1_000;
 
+/** The naks of two commands that run at the same time cause one redelivery, since both arrive before it. */
+const nakDelayMs = 250;
+
 /**
  * Presents streams and consumers as STAN-like channels and subscriptions. In a stream with several subjects, each
  * subject with a consumer is a channel, with the counts of the whole stream.
@@ -103,6 +106,20 @@ export class JetStreamChannels implements ChannelSource {
         until === undefined ? undefined : new Date(until.getTime() + skewMs),
       );
     });
+  }
+
+  async redeliver(subscription: SubscriptionFacts, sequence: number): Promise<boolean> {
+    let isSent = false;
+    await this.withEachConsumer(subscription.subject, getServiceName(subscription), async (stream, consumer) => {
+      const { consumer_seq: deliveries } = consumer.delivered;
+      if (consumer.name !== subscription.readers[0]?.inbox || deliveries !== subscription.deliveries) return;
+      // The server finds the event by its sequence, and accepts the number of any delivery above the ack floor.
+      // Source: nats-server 2.15.2 server/consumer.go (processNak).
+      const ackSubject = `$JS.ACK.${stream}.${consumer.name}.1.${sequence}.${deliveries}.0.0`;
+      await this.api.send(ackSubject, `-NAK {"delay":${nakDelayMs * nsPerMs}}`, 'a nak');
+      isSent = true;
+    });
+    return isSent;
   }
 
   removeService(subject: string, service: string): Promise<number> {

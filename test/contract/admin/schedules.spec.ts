@@ -1,7 +1,7 @@
 import { Controller } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import { NonRetriableException, StanCron } from 'nestjs-stan';
-import type { StanCronEvent, StanServerOptions } from 'nestjs-stan';
+import type { StanCronEvent, StanCronOptions, StanServerOptions } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
@@ -9,6 +9,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually } from '../../support/wait.js';
 
 const patiently = { timeoutMs: 30_000 };
@@ -16,15 +17,16 @@ const patiently = { timeoutMs: 30_000 };
 contract(
   'StanAdmin.schedules',
   (t) => {
-    function createJob() {
+    function createJob(options: StanCronOptions = { inbox: { id: 'header' } }) {
       const [service, subject] = [fresh('billing'), fresh('export')];
-      const job = { runs: [] as string[], isBroken: false };
+      const job = { runs: [] as string[], isBroken: false, work: (): unknown => undefined };
       @Controller()
       class Jobs {
-        @StanCron(subject, '0 0 1 1 *', { inbox: { id: 'header' } })
-        run(@Payload() { dueAt }: StanCronEvent): void {
+        @StanCron(subject, '0 0 1 1 *', options)
+        run(@Payload() { dueAt }: StanCronEvent): unknown {
           if (job.isBroken) throw new NonRetriableException('no template');
           job.runs.push(dueAt);
+          return job.work();
         }
       }
       const start = (server: Partial<StanServerOptions> = {}) =>
@@ -67,6 +69,47 @@ contract(
       await start({ schedules: { [subject]: false } });
       await expectListed({ state: 'off', lastRun: { state: 'handled' } });
       expect(job.runs).toEqual([dueAt]);
+    });
+
+    const exclusive = { noOverlap: true, ackWaitMs: 600_000, retry: false } as const;
+
+    for (const backoffMs of [false, [600_000]] as const)
+      t.only('nack', `redelivers the failed run of a job with noOverlap once (backoffMs: ${backoffMs})`, async () => {
+        const { service, subject, job, start, admin } = createJob({ ...exclusive, backoffMs });
+        job.work = () => Promise.reject(new Error('503'));
+        await start();
+        const { dueAt } = await admin.schedules.run({ subject });
+        await eventually(async () => {
+          const { out } = await runCommand(t.broker, 'schedules', 'list', '--service', service);
+          expect(out).toMatch(/failing, waits for redelivery \(by \d{4}-.*Z\): Error: 503/);
+        }, patiently);
+
+        job.work = () => undefined;
+        expect(await admin.schedules.run({ subject })).toMatchObject({ dueAt, isRedelivery: true });
+        await t.eventually(() => job.runs.length === 2);
+        expect([job.runs, await t.broker.facts.sequences(subject)]).toEqual([[dueAt, dueAt], [1]]);
+      });
+
+    t.only('nack', 'redelivers the run of a lost instance only with force', async () => {
+      const { subject, job, start, admin, expectListed } = createJob(exclusive);
+      const proxy = await startTcpProxy(() => t.broker.port);
+      job.work = () => new Promise(() => undefined);
+      await start({ servers: proxy.url, drainTimeoutMs: 1 });
+      const { dueAt } = await admin.schedules.run({ subject });
+      await eventually(() => job.runs.length === 1);
+      await expect(admin.schedules.run({ subject, force: true })).rejects.toThrow(/has not ended$/);
+
+      proxy.refuse();
+      proxy.cut();
+      job.work = () => undefined;
+      await start();
+      await Promise.all([
+        expectListed({ lastRun: { state: 'sent', awaitsRedelivery: true } }),
+        expect(admin.schedules.run({ subject })).rejects.toThrow('repeat this with force: true'),
+      ]);
+      const { out } = await runCommand(t.broker, 'schedules', 'run', subject, '--force');
+      expect(out).toContain(`redelivered the unfinished run of "${subject}" with dueAt ${dueAt}`);
+      await t.eventually(() => job.runs.length === 2);
     });
 
     it('publishes nothing for an unknown key, another service, or a subject without a schedule', async () => {
