@@ -13,6 +13,12 @@ export interface OverviewQuery {
    */
   readonly reuseMs?: number | undefined;
   /**
+   * How long the call may watch an event that might be in a crash loop, which takes one redelivery to show. A caller that
+   * polls does not need it, since each call continues the observation. Unit: milliseconds.
+   * @defaultValue 0
+   */
+  readonly observeMs?: number | undefined;
+  /**
    * Whether to read `oldestAt`, which takes a request for each row.
    * @defaultValue true
    */
@@ -57,7 +63,7 @@ export interface Finding {
   readonly remedy: string;
   /** The remedy without commands or code, if it has any. */
   readonly advice?: string;
-  /** The failing or hanging event that it names. */
+  /** The failing, hanging or crashing event that it names. */
   readonly event?: Pick<FailingEventInfo, 'subject' | 'sequence'>;
 }
 

@@ -1,9 +1,11 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { errorText } from '../../core/errors/describe.js';
 import { omitRetriedGaps } from '../../core/exactly-once/retried-versions.js';
 import { getDeadLetterSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
+import { formatAge } from '../../core/util/format.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { DeadLetterQueueOverview, Overview, OverviewQuery } from '../api/overview.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
@@ -14,6 +16,7 @@ import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
 import { Failures } from '../shared/failures.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
+import { CrashLoopMonitor } from './crash-loops.js';
 import { EventTimes } from './event-times.js';
 import type { ReadEventTime } from './event-times.js';
 import { GrowthMonitor } from './growth.js';
@@ -44,6 +47,7 @@ export class Doctor {
   private readonly delayedState = new Reusable<DelayedState>();
   private readonly storeState = new Reusable<{ readonly states: StoreState[]; readonly failures: Failures }>();
   private readonly gapState = new Reusable<StoreState['parked']>();
+  private readonly crashLoops: CrashLoopMonitor;
   private readonly eventTimes: EventTimes;
 
   constructor(
@@ -51,12 +55,28 @@ export class Doctor {
     private readonly indexes: DeadLetterIndexes,
   ) {
     this.eventTimes = new EventTimes(context.session);
+    this.crashLoops = new CrashLoopMonitor(context.session);
     this.storage = new StorageMonitor(context.session, context.monitoringUrls);
   }
 
   async overview(query: OverviewQuery): Promise<Overview> {
-    const flags = is.listOf(is.text);
-    is.assertArguments('overview', query, { reuseMs: is.wholeNumber(0), commandFlags: flags, databaseFlags: flags });
+    const [flags, ms] = [is.listOf(is.text), is.wholeNumber(0)];
+    is.assertArguments('overview', query, { reuseMs: ms, observeMs: ms, commandFlags: flags, databaseFlags: flags });
+    const endMs = Date.now() + (query.observeMs ?? 0);
+    const getLeftMs = (): number => Math.min(endMs, this.crashLoops.undecidedUntilMs) - Date.now();
+    let overview = await this.read(query);
+    if (getLeftMs() > 0)
+      this.context.session.log(
+        `no instance holds a redelivered event; watching up to ${formatAge(getLeftMs())} for a crash`,
+      );
+    while (getLeftMs() > 0) {
+      await sleep(Math.min(observeIntervalMs, getLeftMs()));
+      overview = await this.read({ ...query, reuseMs: 0 });
+    }
+    return overview;
+  }
+
+  private async read(query: OverviewQuery): Promise<Overview> {
     const { reuseMs = 0, withOldest = true, commandFlags: typedFlags, databaseFlags } = query;
     const { session, stores } = this.context;
     const failures = new Failures();
@@ -70,7 +90,7 @@ export class Doctor {
     ]);
     const outboxes = states.flatMap((state) => state.outboxes ?? []);
     const parked = states.flatMap((state) => state.parked);
-    const snapshot: Snapshot = {
+    const read: Snapshot = {
       ...broker,
       typedFlags,
       databaseFlags,
@@ -79,6 +99,7 @@ export class Doctor {
       deadLetters: new Map(queues.map(({ queue, open }) => [queue, open])),
       parked: isConnected ? await this.omitRetried(parked, reuseMs) : parked,
     };
+    const snapshot = { ...read, unclaimed: await this.crashLoops.findUnclaimed(read) };
     const isComplete = states.length === stores.length;
     const hasOutbox = isComplete && states.some((state) => state.outboxes !== undefined);
     const hasParked = isComplete && states.length > 0 && states.every(({ parkedCount }) => parkedCount !== undefined);
@@ -198,6 +219,7 @@ interface BrokerSide extends Omit<Snapshot, 'unavailable' | 'deadLetters'> {
   readonly isConnected: boolean;
 }
 
+const observeIntervalMs = 1_000;
 const maxSubjects = 200;
 
 /** The service that a queue is named after, or else the first that reads its replays. */

@@ -8,6 +8,7 @@ import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';
 import { isInternal, isToolReader } from '../shared/internal-subscriptions.js';
 import { Redactor } from '../shared/redactor.js';
+import { adviseOnUnclaimed, findCrashLoop } from './crash-loops.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
 import { checkHealth, findProblems } from './reported-problems.js';
@@ -300,6 +301,13 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       ),
   },
 
+  'crash-loop': {
+    severity: 'error',
+    title: 'Crash loop',
+    description: 'Instances crash while an old event is redelivered and stays unacked. JetStream only.',
+    check: perSubscription((subscription, _channel, _service, snapshot) => findCrashLoop(snapshot, subscription)),
+  },
+
   offline: {
     severity: 'error',
     title: 'Service down',
@@ -312,7 +320,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         finding: `it is offline, with ${formatCount(subscription.total, 'event')} to handle`,
         remedy:
           `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
-          `otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
+          `${adviseOnUnclaimed(snapshot, subscription)}otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
         advice: `start the service${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
       };
     }),

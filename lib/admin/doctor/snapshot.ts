@@ -9,6 +9,7 @@ import type { ParkedEntity } from '../../core/store/store-admin.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import type { Serverz } from '../../stan-monitoring/index.js';
 import type { Finding } from '../api/overview.js';
+import type { SeenInstance } from '../shared/instance-roster.js';
 
 /** The input of the doctor's rules. */
 export interface Snapshot {
@@ -34,6 +35,10 @@ export interface Snapshot {
   /** What running instances report. */
   readonly failing?: readonly FailingEvent[] | undefined;
   readonly instances?: readonly RunningInstance[] | undefined;
+  /** Instances that have recently ended without a shutdown, or do not respond. */
+  readonly crashed?: readonly SeenInstance[] | undefined;
+  /** By the `toKey()` of their subscription. */
+  readonly unclaimed?: ReadonlyMap<string, UnclaimedEvent> | undefined;
   readonly reportedAtMs?: number | undefined;
   /** Subscriptions whose instances do not report, and that the broker shows as blocked and not moving. */
   readonly stuck?: ReadonlySet<SubscriptionFacts> | undefined;
@@ -67,6 +72,14 @@ export interface DelayedStream {
   readonly count: number;
   /** The age of its oldest message. */
   readonly oldestMs: number;
+}
+
+/** The oldest unacked event of a subscription with redeliveries, if it is old and no instance accounts for it. */
+export interface UnclaimedEvent {
+  readonly subject: string;
+  readonly sequence: number;
+  readonly storedAtMs: number;
+  readonly isCrashLoop: boolean;
 }
 
 /** JetStream's storage. */

@@ -13,6 +13,7 @@ import type {
 } from '../api/overview.js';
 import { toPauseEnd } from '../pauses/list-pauses.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
+import { findCrashLoop } from './crash-loops.js';
 import type { ReadEventTime } from './event-times.js';
 import { countFailing, findReported, findStall, isInLongBackoff } from './failing-events.js';
 import { findProblems, isHandlerStall } from './reported-problems.js';
@@ -135,6 +136,7 @@ function getState(snapshot: Snapshot, subscription: SubscriptionFacts, failing: 
   if (lost > 0) return 'losing';
   if (isPaused(snapshot, subscription)) return 'paused';
   if (findStall(snapshot, subscription) !== undefined) return 'stalled';
+  if (findCrashLoop(snapshot, subscription) !== undefined) return 'failing';
   if (isOffline) return 'offline';
   if (failing > 0 || !findProblems(snapshot, subscription).every(isHandlerStall)) return 'failing';
   return behind > 0 || hasUnackedBacklog(subscription, snapshot.instances) ? 'behind' : 'ok';

@@ -58,7 +58,7 @@ export async function readBroker(session: Session, failures: Failures): Promise<
 
 const noLimits: ChannelLimitInfo = { maxEvents: 0, maxBytes: 0, maxAgeMs: 0 };
 
-export type InstanceState = Pick<Snapshot, 'members' | 'failing' | 'instances' | 'reportedAtMs'>;
+export type InstanceState = Pick<Snapshot, 'members' | 'failing' | 'instances' | 'crashed' | 'reportedAtMs'>;
 
 /** Skips queries that cannot find anything, since each takes a second. */
 export async function readInstances(
@@ -72,7 +72,8 @@ export async function readInstances(
     hasGroup ? instances.discoverMembers() : [],
     subscriptions.length > 0 ? instances.query() : undefined,
   ]);
-  return { members, failing: reports?.events, instances: reports?.instances, reportedAtMs };
+  const crashed = instances.roster.listCrashed(reportedAtMs);
+  return { members, failing: reports?.events, instances: reports?.instances, crashed, reportedAtMs };
 }
 
 /** A paused subscription is closed, so only services with an offline durable are read. */

@@ -2,21 +2,31 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Driver } from '../../core/driver/driver.js';
 import { discoverySubject, MemberDiscovery } from '../../core/instances/group-members.js';
 import type { GroupHandlers } from '../../core/instances/group-members.js';
-import { queryInstances } from '../../core/instances/instance-query.js';
+import { parsePresence, queryInstances } from '../../core/instances/instance-query.js';
+import { InstanceRoster } from './instance-roster.js';
 import type { Session } from './session.js';
 
 export type InstanceReports = Awaited<ReturnType<typeof queryInstances>>;
 
 /** Asks the running instances of all services. Each query collects replies for a second. */
 export class Instances {
+  readonly roster = new InstanceRoster();
   private readonly listeners = new Set<(data: Uint8Array) => void>();
   /** A driver cannot close a discovery subscription, so all queries share one. */
   private readonly senders = new WeakMap<Driver, (data: Buffer) => void>();
 
-  constructor(private readonly session: Session) {}
+  constructor(private readonly session: Session) {
+    this.listeners.add((data) => {
+      const presence = parsePresence(data, session.cluster);
+      if (presence !== undefined) this.roster.record(presence, Date.now());
+    });
+  }
 
-  query(filter?: Parameters<typeof queryInstances>[2]): Promise<InstanceReports> {
-    return this.withDiscovery((driver) => queryInstances(driver, this.session.cluster, filter));
+  async query(filter?: Parameters<typeof queryInstances>[2]): Promise<InstanceReports> {
+    const reports = await this.withDiscovery((driver) => queryInstances(driver, this.session.cluster, filter));
+    for (const { runId, services } of reports.instances)
+      if (runId !== undefined) this.roster.record({ runId, services, isStopping: false }, Date.now());
+    return reports;
   }
 
   /** The handlers that each member of a queue group announces. */

@@ -51,6 +51,10 @@ export class Session {
     return this.isJetStream || this.monitoring !== undefined;
   }
 
+  log(message: string): void {
+    this.setup.log(message);
+  }
+
   connect(): Promise<BrokerConnection> {
     if (this.isClosed) return Promise.reject(new StanClosedError('connect'));
     if (this.current === undefined) {

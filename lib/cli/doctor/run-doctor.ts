@@ -46,11 +46,20 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
   return runProgram(program, argv, io);
 }
 
+/** The default ack wait, and some time for the handler to crash. */
+const crashObservationMs = 45_000;
+
 async function check(admin: StanAdmin, options: DoctorOptions, commandFlags: string[], io: CliIo): Promise<number> {
   const { database, schema, failOn } = options;
   // The URL is left out because it may contain a password.
   const databaseFlags = ['--database URL', formatShellOption('schema', schema)];
-  const { findings, waiting, unavailable } = await admin.overview({ withOldest: false, commandFlags, databaseFlags });
+  const observeMs = options.watch === undefined ? crashObservationMs : 0;
+  const { findings, waiting, unavailable } = await admin.overview({
+    withOldest: false,
+    observeMs,
+    commandFlags,
+    databaseFlags,
+  });
   // A stream that is down is a finding, and so is a server whose dead letters are not counted because it is passive.
   const isPassive = findings.some(({ rule }) => rule === 'not-the-leader' || rule === 'standby');
   const [failure, ...others] = unavailable.filter(

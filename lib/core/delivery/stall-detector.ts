@@ -102,6 +102,20 @@ export class StallDetector {
     return this.table.listFailed().filter(({ failure: { atMs, deferMs = 0 } }) => atMs + deferMs > nowMs).length;
   }
 
+  /**
+   * The sequences, in ascending order, of the server's events that wait or run here, or are expected back. It leaves out
+   * an event that was delivered twice before and has not ended a run here, since that run may crash the process.
+   */
+  listHeld(): number[] {
+    const { table } = this;
+    const isExplained = ({ message, failure, unackedSinceMs }: TrackedEvent): boolean =>
+      message.redeliveryCount < 2 || failure !== undefined || unackedSinceMs !== undefined;
+    return [...new Set([...table.listHere(), ...table.listFailed(), ...table.listUnacked()])]
+      .filter((event) => event.source.kind === 'delivered' && !event.isSettled() && isExplained(event))
+      .map(({ message }) => message.sequence)
+      .sort((one, other) => one - other);
+  }
+
   /** An operator can still give up a long run that is no stall. */
   private findStalledRuns(): HangingRun[] {
     const isOwnCode = ({ run }: HangingRun): boolean => run !== undefined && run.waitsFor === undefined;

@@ -54,6 +54,8 @@ export interface RunningInstance {
   readonly handlers?: readonly ReportedHandler[] | undefined;
   /** What its health reports, except pauses. */
   readonly problems?: readonly ReportedProblem[] | undefined;
+  /** Unlike the client id, it changes at each start. Releases before 0.4.0 and mere publishers have none. */
+  readonly runId?: string | undefined;
 }
 
 /** A subscription of an instance. The counts are events. */
@@ -70,6 +72,8 @@ export interface ReportedHandler {
   readonly running: number;
   readonly waiting: number;
   readonly failing: number;
+  /** The lowest sequences among the unacked events that it accounts for; see `StallDetector.listHeld()`. */
+  readonly held?: readonly number[];
 }
 
 /**
@@ -92,7 +96,7 @@ export function getQueriedCluster({ driver, clusterId }: { driver?: unknown; clu
 type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 
 /**
- * Replies to queries for as long as the driver is connected.
+ * Replies to queries for as long as the driver is connected. Returns the function that announces the instance.
  * @param describe - returns undefined to send no reply
  * @param list - the failing events of each handler
  */
@@ -101,7 +105,7 @@ export function serveFailingEvents(
   cluster: string,
   describe: () => RunningInstance | undefined,
   list: () => readonly (readonly FailingEvent[])[],
-): void {
+): (presence: Presence) => void {
   const send = driver.openDiscovery(discoverySubject, (data) => {
     const { failingQuery: id, cluster: queried, filter, stalls, all } = parseObject(data);
     if (typeof id !== 'string' || queried !== cluster) return;
@@ -124,6 +128,23 @@ export function serveFailingEvents(
     const reply = encode();
     if (reply.length <= maxBytes && (events.length > 0 || stalls === true)) send(reply);
   });
+  return (presence) => send(Buffer.from(JSON.stringify({ presence, cluster })));
+}
+
+/** An instance announces its start and its shutdown, so that `doctor` can tell a crash from a deploy. */
+export interface Presence {
+  readonly runId: string;
+  readonly services: readonly string[];
+  readonly isStopping: boolean;
+}
+
+/** Returns `undefined` for any other message of the discovery subject. */
+export function parsePresence(data: Uint8Array, cluster: string): Presence | undefined {
+  const message = parseObject(data);
+  const { runId, services, isStopping } = toFields(message['presence']);
+  const isValid = Array.isArray(services) && hasTypes([runId, ...(services as unknown[])], []);
+  if (!isValid || message['cluster'] !== cluster) return undefined;
+  return { runId: runId as string, services: services as string[], isStopping: isStopping === true };
 }
 
 /** Asks all running instances, and collects replies for a second. An event that several report is listed once. */
@@ -181,13 +202,21 @@ function parseObject(data: Uint8Array): Record<string, unknown> {
 }
 
 function isRunningInstance(value: unknown): value is RunningInstance {
-  const { services, control = '', clientId = '', timings = [], handlers = [], problems = [] } = toFields(value);
-  const isHandler = ({ service, subject, handler, running, waiting, failing }: Fields): boolean =>
-    hasTypes([service, subject, handler], [running, waiting, failing]);
+  const {
+    services,
+    control = '',
+    clientId = '',
+    runId = '',
+    timings = [],
+    handlers = [],
+    problems = [],
+  } = toFields(value);
+  const isHandler = ({ service, subject, handler, running, waiting, failing, held = [] }: Fields): boolean =>
+    Array.isArray(held) && hasTypes([service, subject, handler], [running, waiting, failing]);
   if (!Array.isArray(timings) || timings.includes(null)) return false;
   if (!Array.isArray(handlers) || !handlers.map(toFields).every(isHandler)) return false;
   if (!Array.isArray(problems)) return false;
-  return Array.isArray(services) && hasTypes([control, clientId, ...(services as unknown[])], []);
+  return Array.isArray(services) && hasTypes([control, clientId, runId, ...(services as unknown[])], []);
 }
 
 function isFailingEvent(value: unknown): value is FailingEvent {

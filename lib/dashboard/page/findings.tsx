@@ -5,6 +5,7 @@ import type { Finding, Overview, ServiceLag } from '../../admin/api/overview.js'
 import { covers } from '../../core/options/subject-patterns.js';
 import { Tag } from './components.js';
 import { capitalize, formatCount, formatError, formatNumber, formatTime } from './format.js';
+import { FailingEventActions } from './found-event.js';
 import { href } from './location.js';
 import { getQueueName, toQueue } from './queue.js';
 import { useSession } from './session.js';
@@ -94,6 +95,9 @@ function FindingItem({ group: [finding, ...others] }: { group: FindingGroup }): 
             `${formatNumber(cause.open)} since ${formatTime(cause.firstAt, 'minutes')} with ${formatError(cause.error)}`}
         </p>
         <p class="dim small">{capitalize(finding.advice ?? finding.remedy)}.</p>
+        {rule === 'crash-loop' && service !== undefined && finding.event !== undefined && (
+          <FailingEventActions {...finding.event} service={service} canRetry={false} />
+        )}
       </div>
       {link !== undefined && link[1] !== location.hash && (
         <a class="button" href={link[1]}>

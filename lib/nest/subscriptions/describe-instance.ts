@@ -1,3 +1,4 @@
+import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import type { RunningInstance } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
@@ -23,8 +24,9 @@ export function describeInstance(
       const { handler, running, waiting } = subscription.load();
       const failing = subscription.listFailingEvents().length;
       const { isReceiving, pipeline } = subscription;
+      const held = pipeline.stalls.listHeld().slice(0, maxReportedPerHandler);
       const state = { isReceiving, isPaused: isPaused(subscription), isOverflowing: pipeline.isOverflowing() };
-      return { service, subject, handler, ...state, running, waiting, failing };
+      return { service, subject, handler, ...state, running, waiting, failing, held };
     }),
     // A pause is no fault, and has a rule of its own.
     problems: problems.filter(({ kind }) => kind !== 'paused').slice(0, maxProblems),

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import pLimit from 'p-limit';
 
 import { attemptLimitMs } from '../../core/cron/cron-publisher.js';
@@ -52,6 +53,7 @@ export class Subscriptions {
   private readonly pauses: Pauses;
   private readonly startup: Startup;
   private stallChecks: PeriodicTask | undefined;
+  private announceStop: (() => void) | undefined;
   private draining: Promise<void> | undefined;
   /** Set when the drain has ended; `idle` resolves once no handler runs, which is later if the drain timed out. */
   private drained:
@@ -120,12 +122,15 @@ export class Subscriptions {
       timing: this.describeTiming(handler),
       subscription: this.handlers.get(handler),
     });
-    serveFailingEvents(
+    const presence = { runId: randomUUID(), services: [...new Set(handlers.map(({ service }) => service))] };
+    const announce = serveFailingEvents(
       this.driver,
       getQueriedCluster(options.connection),
-      () => describeInstance(options, handlers.map(describe), listProblems()),
+      () => ({ ...describeInstance(options, handlers.map(describe), listProblems()), runId: presence.runId }),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
     );
+    announce({ ...presence, isStopping: this.isDraining() });
+    this.announceStop = () => announce({ ...presence, isStopping: true });
   }
 
   /** The driver knows only the subject of a problem, and a batch only its handler, so this adds the rest. */
@@ -312,6 +317,7 @@ export class Subscriptions {
         `stopping: waiting up to ${drainTimeoutMs} ms for ${formatCount(running(), 'running handler')} ` +
           `and ${this.publisher.pendingCount()} dead letters in flight`,
       );
+    this.announceStop?.();
     this.cronJobs.stop();
     this.pauses.close();
     this.startup.optional.close();
