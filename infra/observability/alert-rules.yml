@@ -22,14 +22,14 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: 'doctor reports {{ $labels.rule }}, with {{ $value | printf "%.0f" }} findings'
+          summary: 'doctor reports {{ $labels.rule }} (findings: {{ $value | printf "%.0f" }})'
           description: 'Events are lost or not handled. nestjs-stan doctor names the service and the fix.'
       - alert: StanDoctorWarning
         expr: max by (job, rule) (stan_doctor_findings{severity="warning"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: 'doctor reports {{ $labels.rule }}, with {{ $value | printf "%.0f" }} findings'
+          summary: 'doctor reports {{ $labels.rule }} (findings: {{ $value | printf "%.0f" }})'
           description: 'Events are likely to be lost or late. nestjs-stan doctor names the service and the fix.'
       - alert: StanDoctorIncomplete
         expr: min by (job) (stan_doctor_up) == 0

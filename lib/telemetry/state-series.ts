@@ -31,11 +31,11 @@ export class StateSeries {
         add,
       ),
       lastSuccess: merge(
-        perHandler(({ job }) => job && job.lastSuccessAtMs / 1_000),
+        perHandler(({ job }) => toSeconds(job?.lastSuccessAtMs)),
         Math.max,
       ),
       lastDue: merge(
-        perHandler(({ job }) => job && job.lastDueAtMs / 1_000),
+        perHandler(({ job }) => toSeconds(job?.lastDueAtMs)),
         Math.max,
       ),
       skippedRuns: merge(
@@ -71,6 +71,10 @@ function merge(series: readonly Series[], combine: (one: number, other: number) 
     merged.set(key, { labels, value: combine(merged.get(key)?.value ?? 0, value) });
   }
   return [...merged.values()];
+}
+
+function toSeconds(ms: number | undefined): number | undefined {
+  return ms === undefined ? undefined : ms / 1_000;
 }
 
 function add(one: number, other: number): number {

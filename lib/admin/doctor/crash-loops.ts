@@ -47,7 +47,7 @@ export class CrashLoopMonitor {
       const hasCrashed = snapshot.crashed?.some((one) => one.services.includes(service) && one.seenAtMs >= sinceMs);
       const isCrashLoop = hasCrashed === true && (subscription.deliveries ?? 0) > deliveries;
       unclaimed.set(toKey(subscription), { ...event, isCrashLoop });
-      if (!isCrashLoop && canCrashVisibly(snapshot, subscription))
+      if (!isCrashLoop && isWorthWatching(snapshot, subscription))
         this.undecidedUntilMs = Math.max(this.undecidedUntilMs, sinceMs + getAckWaitMs(subscription) * 2 + restartMs);
     }
     return unclaimed;
@@ -131,11 +131,15 @@ function mayHaveUnclaimed(snapshot: Snapshot, subscription: SubscriptionFacts): 
   return !hasOutage && !hasUnackedBacklog(subscription, snapshot.instances);
 }
 
-/** Other clients and earlier releases announce nothing. Between two starts, only its control channel shows a service. */
-function canCrashVisibly(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+/**
+ * A service in a crash loop has a new instance, or none. Other clients never reply and would announce no crash, so
+ * a service without an instance must have a control channel.
+ */
+function isWorthWatching(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
   if (subscription.isOffline) return false;
   const instances = listInstances(snapshot, subscription);
-  if (instances.length > 0) return instances.some(({ runId }) => runId !== undefined);
+  const maxUptimeMs = stallLimitMs(getAckWaitMs(subscription)) * 2;
+  if (instances.length > 0) return instances.some(({ uptimeMs = Infinity }) => uptimeMs < maxUptimeMs);
   return snapshot.channels.some(({ subject }) => subject === getControlSubject(getServiceName(subscription)));
 }
 

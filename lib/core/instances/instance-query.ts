@@ -56,6 +56,8 @@ export interface RunningInstance {
   readonly problems?: readonly ReportedProblem[] | undefined;
   /** Unlike the client id, it changes at each start. Releases before 0.4.0 and mere publishers have none. */
   readonly runId?: string | undefined;
+  /** Set together with `runId`. */
+  readonly uptimeMs?: number | undefined;
 }
 
 /** A subscription of an instance. The counts are events. */

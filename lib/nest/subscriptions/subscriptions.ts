@@ -123,10 +123,15 @@ export class Subscriptions {
       subscription: this.handlers.get(handler),
     });
     const presence = { runId: randomUUID(), services: [...new Set(handlers.map(({ service }) => service))] };
+    const startedAtMs = systemClock.nowMs();
     const announce = serveFailingEvents(
       this.driver,
       getQueriedCluster(options.connection),
-      () => ({ ...describeInstance(options, handlers.map(describe), listProblems()), runId: presence.runId }),
+      () => ({
+        ...describeInstance(options, handlers.map(describe), listProblems()),
+        runId: presence.runId,
+        uptimeMs: Math.round(systemClock.nowMs() - startedAtMs),
+      }),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
     );
     announce({ ...presence, isStopping: this.isDraining() });

@@ -13,7 +13,7 @@ const subscription = {
   deliveries: 12,
 };
 const instance = (handler, problems = []) => ({
-  runId: 'a',
+  uptimeMs: 20_000,
   services: ['pdf'],
   problems,
   handlers: [{ service: 'pdf', subject: 'pdf', held: [], ...handler }],
@@ -64,6 +64,7 @@ describe('an old, redelivered and unacked event', () => {
     ['the subject is paused', { always: { pausedUntil: '2100-01-01' } }],
     ['perKey has sent events back', { instances: [instance({ isOverflowing: true })] }],
     ['the event store is down', { instances: [instance({}, [{ kind: 'store' }])] }],
+    ['its instances have run for long', { instances: [{ ...instance({}), uptimeMs: 200_000 }], crashed: [] }],
     ['its instances announce no crash', { instances: [{ services: ['pdf'] }], crashed: [] }],
   ])('is neither a crash loop nor worth watching if %s', async (_, changes) => {
     expect(await observe(changes)).toMatchObject({ isCrashLoop: false, isWaiting: false });
