@@ -123,9 +123,10 @@ contract(
       const nested = new InvalidRequestError('stock.get', [{ path: 'id', message: 'is missing' }]);
       const { code, subject, issues } = nested;
       const respond = ({ seat }: Query) => Promise.reject(seat ? nested : new RpcException({ code, subject, issues }));
-      const { ask } = await start(price, respond, 'both', { catch: (error: unknown) => throwError(() => error) });
+      const filter = { catch: (error: unknown) => (error === nested ? throwError(() => error) : undefined) };
+      const { ask } = await start(price, respond, 'both', filter);
       await expect(ask(seat)).rejects.toEqual(internalError);
-      expect(await getError(ask({ seat: '' }))).not.toBeInstanceOf(InvalidRequestError);
+      expect(await getError(ask({ seat: '' }))).toStrictEqual({ code, subject, issues });
     });
 
     it('never send a request whose validation outlasts its timeout', async () => {
