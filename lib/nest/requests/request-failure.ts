@@ -5,8 +5,7 @@ import { InvalidRequestError, NoReplyError, NoRespondersError, ServiceError } fr
 import type { RequestOutcome } from '../../core/observe/metrics-hooks.js';
 import { logLine } from '../log/log.js';
 import type { SafeLogger } from '../log/log.js';
-import { isRpcException } from '../patches/request-exceptions.js';
-import { internalErrorMessage } from '../patches/request-exceptions.js';
+import { internalErrorMessage, isRpcException } from '../patches/request-exceptions.js';
 
 /**
  * Why a request has failed in the service.

@@ -23,53 +23,58 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
   return new Observable((subscriber) => {
     const request = toOutgoingRequest(sender, call);
     const { subject, headers } = request;
+    const { telemetry, listeners } = sender;
     const scope = new AsyncResource('StanRequest');
-    const startedAtMs = systemClock.nowMs();
-    let hasReply = false;
-    const run = (sent: OutgoingRequest): Promise<void> =>
-      new Promise((resolve, reject) => {
-        const observer: Observer<unknown> = {
-          next: (value) => {
-            hasReply = true;
-            scope.runInAsyncScope(() => subscriber.next(value));
-          },
-          error: reject,
-          complete: () => {
-            hasReply = true;
-            scope.runInAsyncScope(() => subscriber.complete());
-          },
-        };
-        subscriber.add(exchange(sender.openClient(), sent, observer));
-        // Runs after the last reply, or when the caller unsubscribes, as `firstValueFrom()` does.
-        subscriber.add(() => resolve());
-      });
-    const runTraced = (telemetry: GuardedTelemetry): Promise<void> => {
-      const carrier = toHeaderMap(headers);
-      return telemetry.request({ ...sender.attributes, role: 'client', subject }, carrier, async () =>
-        run({ ...request, headers: addMissing(headers, toHeaderList(carrier, subject, 'request')) }),
-      );
-    };
-    // Every request with legal arguments ends here, once: this promise rejects with the error that the caller gets.
-    const outcome = sender.telemetry === undefined ? run(request) : runTraced(sender.telemetry);
-    const report = (result: RequestOutcome): void => {
-      for (const listener of sender.listeners)
-        listener({ role: 'client', subject, outcome: result, tookMs: systemClock.nowMs() - startedAtMs });
-    };
-    outcome.then(
-      () => report(hasReply ? 'succeeded' : 'cancelled'),
-      (error: unknown) => {
-        report(classifyRequestError(error));
+    let outcome: RequestOutcome = 'cancelled';
+    const observer: Observer<unknown> = {
+      next: (value) => {
+        outcome = 'succeeded';
+        scope.runInAsyncScope(() => subscriber.next(value));
+      },
+      error: (error: unknown) => {
+        outcome = classifyRequestError(error);
         scope.runInAsyncScope(() => subscriber.error(error));
       },
-    );
+      complete: () => {
+        outcome = 'succeeded';
+        scope.runInAsyncScope(() => subscriber.complete());
+      },
+    };
+    if (listeners.size > 0) {
+      const startedAtMs = systemClock.nowMs();
+      // Every request with legal arguments ends here, once: after its last reply or its error, or if the caller leaves.
+      subscriber.add(() => {
+        const tookMs = systemClock.nowMs() - startedAtMs;
+        for (const listener of listeners) listener({ role: 'client', subject, outcome, tookMs });
+      });
+    }
+    if (telemetry === undefined) return exchange(sender, request, observer);
+
+    const carrier = toHeaderMap(headers);
+    const run = (): Promise<void> =>
+      new Promise((resolve, reject) => {
+        const traced = { ...request, headers: addMissing(headers, toHeaderList(carrier, subject, 'request')) };
+        subscriber.add(exchange(sender, traced, { ...observer, error: reject }));
+        // Also ends the span if the caller unsubscribes, as `firstValueFrom()` does.
+        subscriber.add(() => resolve());
+      });
+    telemetry.request({ ...sender.attributes, role: 'client', subject }, carrier, run).catch(observer.error);
+    return undefined;
   });
 }
 
-/** Sends a request, and with a contract validates its replies. */
-function exchange(client: RequestClient, request: OutgoingRequest, observer: Observer<unknown>): TeardownLogic {
+/** Sends a request, and with a contract validates its replies. Every error goes to the observer. */
+function exchange(sender: RequestSender, request: OutgoingRequest, observer: Observer<unknown>): TeardownLogic {
+  const send = (replies: Observer<unknown>): TeardownLogic => {
+    try {
+      return sender.openClient().send(request, replies);
+    } catch (error) {
+      replies.error(error);
+    }
+  };
   const { rules, isStream } = request;
-  if (rules === undefined) return client.send(request, observer);
-  return new Observable((replies) => client.send(request, replies))
+  if (rules === undefined) return send(observer);
+  return new Observable(send)
     .pipe(
       // A promise always has a value, so its schema must allow a missing one.
       isStream ? identity : defaultIfEmpty(undefined),
@@ -122,9 +127,8 @@ function toOutgoingRequest(sender: RequestSender, { pattern, data, options, isSt
   const subject = toRequestSubject(pattern);
   const { timeoutMs = sender.timeoutMs, headers: given } = readOptions(options, isStream ? 'send()' : 'sendAsync()');
   const record = data instanceof NatsRecord ? (data as NatsRecord<unknown, unknown>) : undefined;
-  const headers = [given, record?.headers, sender.getMetadata(pattern, data)]
-    .map((source) => toHeaderList(source, subject, 'request'))
-    .reduce(addMissing);
+  const own = addMissing(toHeaderList(given, subject, 'request'), toHeaderList(record?.headers, subject, 'request'));
+  const headers = addMissing(own, toHeaderList(sender.getMetadata(pattern, data), subject, 'request'));
   const rules = sender.contracts.get(subject);
   return { subject, pattern, data: record === undefined ? data : record.data, headers, timeoutMs, isStream, rules };
 }
