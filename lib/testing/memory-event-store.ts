@@ -1,3 +1,4 @@
+import { NoTransactionError } from '../core/errors/delivery.js';
 import { StanEventStore } from '../core/store/event-store.js';
 import type {
   Advance,
@@ -10,6 +11,7 @@ import type {
   VersionedEntity,
 } from '../core/store/event-store.js';
 import type { OutboxStore } from '../core/store/outbox-store.js';
+import { runTransaction } from '../core/store/run-transaction.js';
 import { Mutex } from '../core/util/synchronization.js';
 import { MemoryOutbox } from './memory-outbox.js';
 
@@ -31,12 +33,22 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   /** The running transaction, and the changes to the outbox that its commit applies. */
   private running: { readonly tx: Tx; readonly onCommit: (() => void)[] } | undefined;
   private readonly outboxes = new Map<string, MemoryOutbox<Tx>>();
+  /** Only the store's own `MemoryTransaction`s, since a mock may stand for many transactions. */
+  private readonly failed = new WeakSet<object>();
 
   constructor({ sweepMs = 1_000, transaction }: MemoryEventStoreOptions<Tx> = {}) {
     super();
     this.sweepMs = sweepMs;
     // Without the option, `Tx` is `MemoryTransaction`.
-    this.begin = transaction ?? ((work) => work({ undo: this.undo } as Tx));
+    this.begin =
+      transaction ??
+      ((work) => {
+        const tx: MemoryTransaction = { undo: this.undo };
+        return work(tx as Tx).catch((error: unknown) => {
+          this.failed.add(tx);
+          throw error;
+        });
+      });
   }
 
   override transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
@@ -191,13 +203,18 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   override openOutbox(service: string, onCommit: () => void): OutboxStore<Tx> {
     const outbox =
       this.outboxes.get(service) ??
-      new MemoryOutbox<Tx>((tx, commit, rollBack) => {
-        if (this.running === undefined || this.running.tx !== tx) commit();
-        else {
-          this.running.onCommit.push(commit);
-          this.undo.push(rollBack);
-        }
-      });
+      new MemoryOutbox<Tx>(
+        (tx, commit, rollBack) => {
+          if (this.running === undefined || this.running.tx !== tx) commit();
+          else {
+            this.running.onCommit.push(commit);
+            this.undo.push(rollBack);
+          }
+        },
+        (tx, subject) => {
+          if (this.failed.has(tx as object)) throw new NoTransactionError(subject, { outboxTx: { received: tx } });
+        },
+      );
     this.outboxes.set(service, outbox);
     outbox.commitListeners.add(onCommit);
     return outbox;
@@ -207,7 +224,7 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     this.undo = [];
     const onCommit: (() => void)[] = [];
     try {
-      const result = await this.begin((tx) => {
+      const result = await runTransaction<Tx, T>(this.begin, (tx) => {
         this.running = { tx, onCommit };
         return work(tx);
       });

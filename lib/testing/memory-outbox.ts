@@ -20,14 +20,18 @@ export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
   private lease = { owner: '', untilMs: 0 };
   private count = 0;
 
-  /** @param onEnd - calls back when the transaction ends, or at once if it is not the store's own */
-  constructor(private readonly onEnd: (tx: Tx, commit: () => void, rollBack: () => void) => void) {}
+  constructor(
+    /** Calls back when the transaction ends, or at once if it is not the store's own. */
+    private readonly onEnd: (tx: Tx, commit: () => void, rollBack: () => void) => void,
+    private readonly assertNotFailed: (tx: Tx, subject: string) => void,
+  ) {}
 
   async prepare(): Promise<void> {
     // There are no tables to create.
   }
 
   async add(tx: Tx, event: NewOutboxEvent): Promise<undefined> {
+    this.assertNotFailed(tx, event.subject);
     this.count += 1;
     const row: Row = { ...event, ref: String(this.count), refusals: 0, isLocked: false };
     const name = toDelayedKey(event);
@@ -44,6 +48,7 @@ export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
   }
 
   async cancel(tx: Tx, subject: string, id: string): Promise<boolean> {
+    this.assertNotFailed(tx, subject);
     return this.deleteDelayed(tx, toDelayedKey({ subject, id }));
   }
 

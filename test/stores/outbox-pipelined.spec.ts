@@ -106,11 +106,12 @@ describe('the outbox on a pipelined pg client', () => {
     ['has sent with a callback', (tx) => void tx.query('ROLLBACK', () => undefined)],
   ])('rejects add() after a ROLLBACK that the work %s', async (_, rollBack) => {
     const { store, outbox, readIds } = await open();
-    await store.transaction(async (tx) => {
+    const run = store.transaction(async (tx) => {
       await tx.query('SELECT 1');
       await rollBack(tx);
-      await expect(outbox.add(tx, createEvent('1'))).rejects.toMatchObject({ code: 'STAN_NO_TRANSACTION' });
+      await outbox.add(tx, createEvent('1'));
     });
+    await expect(run).rejects.toMatchObject({ code: 'STAN_NO_TRANSACTION' });
     expect(await readIds()).toEqual([]);
   });
 

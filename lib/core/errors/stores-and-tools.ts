@@ -45,6 +45,23 @@ export class EarlyCommitError extends StanError {
 }
 
 /**
+ * The event store's transaction was rolled back, although its work did not throw. Usually a handler has rolled it back itself.
+ * @publicApi
+ */
+export class TransactionRolledBackError extends StanError {
+  readonly code = 'STAN_TRANSACTION_ROLLED_BACK';
+  override readonly retryable = true;
+
+  constructor(options?: ErrorOptions) {
+    super(
+      "the event store's transaction was rolled back, although the handler did not throw: throw an error instead of " +
+        'rolling back or catching a failed statement, and await every statement and nested transaction',
+      options,
+    );
+  }
+}
+
+/**
  * The database aborted a handler's transaction because it exceeded a time limit. Nothing was stored.
  * @publicApi
  */
@@ -69,8 +86,13 @@ export class TransactionTimeoutError extends StanError {
 }
 
 /** Whether the error describes the outcome of a handler's transaction. Its `cause` is the handler's own error. */
-export function isTransactionError(error: unknown): error is EarlyCommitError | TransactionTimeoutError {
-  return isError(error) && (error instanceof EarlyCommitError || error instanceof TransactionTimeoutError);
+export function isTransactionError(
+  error: unknown,
+): error is EarlyCommitError | TransactionRolledBackError | TransactionTimeoutError {
+  return (
+    isError(error) &&
+    [EarlyCommitError, TransactionRolledBackError, TransactionTimeoutError].some((type) => error instanceof type)
+  );
 }
 
 /** Whether the store failed before the handler started, so that the event cannot be the cause. */

@@ -1,8 +1,10 @@
 import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
+import type { ConnectionGuard } from './connection-guard.js';
 import { toDatabaseError } from './database-error.js';
 import { toEventRow, toWriteStatement } from './outbox-writes.js';
 import type { DeferredEvents } from './outbox-writes.js';
-import { getStatementText, withScopedClient } from './scoped-client.js';
+import { getStatementText } from './query-arguments.js';
+import { scopeClient } from './scoped-client.js';
 import type { Statement } from './undo-log.js';
 
 /**
@@ -34,25 +36,35 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
     this.begun.catch(() => undefined);
   }
 
-  run<T>(pool: unknown, work: (client: Client) => Promise<T>): Promise<T> {
-    const run = async (scoped: Client): Promise<T> => {
-      transactions.set(scoped, this);
-      try {
-        return await work(scoped);
-      } catch (error) {
-        // A late statement of the work would otherwise write the events after the rollback.
-        this.deferred = undefined;
-        throw error;
-      } finally {
-        this.isDeferring = false;
-        // Statements that were held back must precede the COMMIT or ROLLBACK.
-        await this.begun.catch((error: unknown) => Promise.reject(toDatabaseError(error, begin)));
-      }
+  /** Returns the client for the work. */
+  scope(guard: ConnectionGuard, pool: unknown, members: Readonly<Record<string, unknown>>): Client {
+    const connection = {
+      pool,
+      query: (args: unknown[]) => this.send(args),
+      commit: () => this.commit(),
+      rollBack: () => this.rollBack(),
     };
-    return withScopedClient(this.client, pool, run, (...args) => this.send(args));
+    const scoped = scopeClient(this.client, guard, connection, members);
+    transactions.set(scoped, this);
+    return scoped;
   }
 
-  async commit(): Promise<{ readonly command: string }> {
+  /** Keeps events for later, if the work cannot have ended the transaction. Once this has returned false, it always does. */
+  defer(outbox: DeferredEvents['outbox'], events: readonly NewOutboxEvent[]): boolean {
+    for (const { headerText, payload } of events) this.deferredBytes += headerText.length + payload.length;
+    const isOpen = this.state === 'beginning' || this.client.getTransactionStatus?.() === 'T';
+    const isSuited = this.deferredBytes <= maxDeferredBytes && events.every(({ dueAtMs }) => dueAtMs === undefined);
+    this.isDeferring &&= isOpen && this.unconfirmed === 0 && isSuited && outbox === (this.deferred?.outbox ?? outbox);
+    if (this.isDeferring)
+      for (const event of events) (this.deferred ??= { outbox, rows: [] }).rows.push(toEventRow(event));
+    return this.isDeferring;
+  }
+
+  private async commit(): Promise<unknown> {
+    this.isDeferring = false;
+    // Statements that were held back must precede the COMMIT.
+    if (this.state !== 'begun')
+      await this.begun.catch((error: unknown) => Promise.reject(toDatabaseError(error, begin)));
     // The work may have caught this error, but was told earlier that its events were stored.
     if (this.flushed !== undefined) await this.flushed;
     const last =
@@ -68,15 +80,11 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
     return committed;
   }
 
-  /** Keeps events for later, if the work cannot have ended the transaction. Once this has returned false, it always does. */
-  defer(outbox: DeferredEvents['outbox'], events: readonly NewOutboxEvent[]): boolean {
-    for (const { headerText, payload } of events) this.deferredBytes += headerText.length + payload.length;
-    const isOpen = this.state === 'beginning' || this.client.getTransactionStatus?.() === 'T';
-    const isSuited = this.deferredBytes <= maxDeferredBytes && events.every(({ dueAtMs }) => dueAtMs === undefined);
-    this.isDeferring &&= isOpen && this.unconfirmed === 0 && isSuited && outbox === (this.deferred?.outbox ?? outbox);
-    if (this.isDeferring)
-      for (const event of events) (this.deferred ??= { outbox, rows: [] }).rows.push(toEventRow(event));
-    return this.isDeferring;
+  private async rollBack(): Promise<unknown> {
+    this.isDeferring = false;
+    // Statements that were held back must precede the ROLLBACK.
+    await this.begun.catch(() => undefined);
+    return this.client.query('ROLLBACK');
   }
 
   private send(args: unknown[]): unknown {

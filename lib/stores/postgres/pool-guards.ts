@@ -1,16 +1,20 @@
+import { WatchedClient } from './watched-client.js';
+
 /*
  * The ORMs return a connection to the pool even if their ROLLBACK has timed out, and its next user would commit the open
- * transaction. So a connection stays in their pools only if it is idle and outside a transaction.
+ * transaction. So a connection stays in their pools only if it is idle and outside a transaction. Their clients are also
+ * watched, so that a transaction of the store can guard its statements.
  */
 
 /** Applies that rule to a pg `Pool`, and keeps a lost connection from crashing the process. Idempotent. */
 export function guardPgPool(pool: unknown): void {
   if (!isEmitter(pool) || guardedPools.has(pool)) return;
   guardedPools.add(pool);
-  ignoreErrors(pool);
-  pool.on('acquire', ignoreErrors);
+  ignorePoolErrors(pool);
+  pool.on('acquire', (client: object) => WatchedClient.watch(client, pool));
   // The pool drops a client that is ending.
   pool.on('release', (error: Error | boolean | null | undefined, client: PgClientState) => {
+    WatchedClient.release(client);
     const isDropped = Boolean(error);
     if (!isDropped && isInDoubt(client)) close(client);
   });
@@ -20,7 +24,9 @@ export function guardPgPool(pool: unknown): void {
 export function guardKnexPool(pool: unknown): void {
   if (!isEmitter(pool) || guardedPools.has(pool)) return;
   guardedPools.add(pool);
+  pool.on('acquireSuccess', (_eventId: unknown, connection: object) => WatchedClient.watch(connection));
   pool.on('release', (connection: KnexConnection) => {
+    WatchedClient.release(connection);
     if (connection.__knex__disposed === undefined && isInDoubt(connection))
       discardKnexConnection(connection, new Error('it was released during a statement or a transaction'));
   });
@@ -42,6 +48,17 @@ export function ignoreErrors(poolOrClient: unknown): void {
   poolOrClient.on('error', () => undefined);
 }
 
+/**
+ * Applies {@link ignoreErrors} to a pg `Pool` and its clients. A new client can emit `error` before the promise of `connect()`
+ * has resolved, so only `acquire` is early enough. Idempotent.
+ */
+export function ignorePoolErrors(pool: unknown): void {
+  if (!isEmitter(pool) || withAcquireListener.has(pool)) return;
+  withAcquireListener.add(pool);
+  ignoreErrors(pool);
+  pool.on('acquire', ignoreErrors);
+}
+
 function isInDoubt(client: PgClientState): boolean {
   const status = client.getTransactionStatus?.();
   // Between a statement's error and the server's next message, the client is neither ready nor busy.
@@ -56,6 +73,7 @@ function close(client: PgClientState): void {
 
 const guardedPools = new WeakSet<object>();
 const withListener = new WeakSet<object>();
+const withAcquireListener = new WeakSet<object>();
 
 interface PgClientState {
   readonly readyForQuery?: boolean;

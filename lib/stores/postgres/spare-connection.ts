@@ -1,8 +1,8 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import pLimit from 'p-limit';
 import type { LimitFunction } from 'p-limit';
 
 import type { ConnectionPool } from './pools.js';
+import { transactionContext } from './transaction-context.js';
 
 /**
  * Makes transactions wait here instead of in the pool, and leaves one connection free. The outbox relay then does not queue behind
@@ -24,11 +24,13 @@ export class SpareConnection {
 
   /** @param begin - runs its argument in a new transaction */
   run<Tx, T>(begin: (work: (tx: Tx) => Promise<T>) => Promise<T>, work: (tx: Tx) => Promise<T>): Promise<T> {
-    // A nested transaction must not wait for the slot that its parent holds.
-    if (isInside.getStore() === true) return begin(work);
+    // A transaction that a handler opens must not wait for the slot that its parent holds, so it takes the spare connection.
+    // One from elsewhere must leave that free, and only the async context distinguishes them.
+    if (transactionContext.getStore() !== undefined) return begin(work);
     const pool = this.getPool();
-    if (pool !== undefined) return getLimit(pool)(() => isInside.run(true, begin, work));
-    return this.learnedLimit(() => isInside.run(true, begin, (tx) => this.count(() => isInside.run(true, work, tx))));
+    if (pool !== undefined) return getLimit(pool)(() => transactionContext.run(true, begin, work));
+    const counted = (tx: Tx): Promise<T> => this.count(() => transactionContext.run(true, work, tx));
+    return this.learnedLimit(() => transactionContext.run(true, begin, counted));
   }
 
   private async count<T>(work: () => Promise<T>): Promise<T> {
@@ -49,7 +51,7 @@ export function getMaxTransactions(getPool: object): number {
 
 /** Lets the transaction that `begin` starts go straight to the pool. */
 export function withoutQueueing<T>(begin: () => Promise<T>): Promise<T> {
-  return isInside.run(true, begin);
+  return transactionContext.run(true, begin);
 }
 
 function getLimit({ identity, size }: ConnectionPool): LimitFunction {
@@ -67,9 +69,3 @@ const defaultPoolSize = 10;
 const limits = new WeakMap<object, LimitFunction>();
 
 const spares = new WeakMap<object, SpareConnection>();
-
-/**
- * Deliveries need it too, although they are never nested. A transaction that a handler opens must take the spare connection,
- * whereas one from elsewhere must leave it free, and only the async context distinguishes them.
- */
-const isInside = new AsyncLocalStorage<true>();

@@ -1,13 +1,17 @@
 import { AsyncResource } from 'node:async_hooks';
 
+import { EarlyCommitError, isTransactionError } from '../../core/errors/stores-and-tools.js';
+import { runTransaction } from '../../core/store/run-transaction.js';
 import { pollTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
 import { BackgroundSql } from './background-sql.js';
 import type { Query } from './background-sql.js';
 import { DatabaseError, toDatabaseError } from './database-error.js';
 import { quoted } from './migrations.js';
+import { findPoolGetter } from './pools.js';
 import { detectTimeout, isConnectionGone } from './transaction-timeouts.js';
-import { UndoLog } from './undo-log.js';
+import { TrackedWrites, UndoLog } from './undo-log.js';
+import type { Statement } from './undo-log.js';
 
 /** Runs the statements and transactions of a `PostgresEventStore` through its adapter. */
 export class StoreSql<Tx> implements StanSql<Tx> {
@@ -27,7 +31,11 @@ export class StoreSql<Tx> implements StanSql<Tx> {
   }
 
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
-    return this.adapter.transaction(work);
+    // eslint-disable-next-line @typescript-eslint/unbound-method -- it is only a key
+    const isBuiltIn = findPoolGetter(this.adapter.transaction) !== undefined;
+    return isBuiltIn
+      ? this.adapter.transaction(work)
+      : runTransaction((steps) => this.adapter.transaction(steps), work);
   }
 
   query(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
@@ -42,20 +50,26 @@ export class StoreSql<Tx> implements StanSql<Tx> {
     // Within the async context of `work`, a `TransactionHost` would join the transaction that is to be ended.
     const outside = new AsyncResource('PostgresEventStore');
     let ending: Promise<void> | undefined;
+    let writes: TrackedWrites | undefined;
     const endSession = (id: string): Promise<void> => (ending = outside.runInAsyncScope(() => this.endSession(id)));
     try {
-      return await this.adapter.transaction(async (tx) => {
+      return await this.transaction(async (tx) => {
         run.begunAtMs = performance.now();
-        const result = await this.undoLog.during(tx, work, endSession, () => (run.isGone = true));
+        writes = new TrackedWrites(tx);
+        const result = await this.undoLog.during(tx, writes, work, endSession, () => (run.isGone = true));
         run.isDone = true;
         return result;
       });
     } catch (error) {
       const tookMs = performance.now() - run.begunAtMs;
       await ending;
+      if (writes?.needUndo === true) {
+        await this.undo(writes.undo);
+        throw new EarlyCommitError({ cause: error });
+      }
       if (error instanceof DatabaseError && error.code === readOnlyTransaction)
         await this.assertPrimary(storeTimeoutMs);
-      const isGone = run.isGone || (run.isDone && isConnectionGone(error));
+      const isGone = run.isGone || (run.isDone && !isTransactionError(error) && isConnectionGone(error));
       throw (isGone ? await detectTimeout(this, error, tookMs) : undefined) ?? error;
     }
   }
@@ -71,6 +85,13 @@ export class StoreSql<Tx> implements StanSql<Tx> {
       ({ signal }) => this.background.transaction(() => Promise.resolve(), { signal, mustBeWritable: true }),
       { timeoutMs },
     );
+  }
+
+  /** In a new transaction, since Knex releases its connection at a handler's commit. */
+  private undo(statements: readonly Statement[]): Promise<void> {
+    return this.poll(async (query) => {
+      for (const statement of statements) await query(...statement);
+    });
   }
 
   /**

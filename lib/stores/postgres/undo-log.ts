@@ -1,6 +1,7 @@
 import { isUnfinished } from '../../core/errors/delivery.js';
-import { EarlyCommitError } from '../../core/errors/stores-and-tools.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
+import { findGuard } from './adapters/transact.js';
+import type { ConnectionGuard } from './connection-guard.js';
 import { failedTransaction } from './database-error.js';
 import type { DatabaseError } from './database-error.js';
 import { getCells } from './rows.js';
@@ -10,61 +11,84 @@ import { isConnectionGone } from './transaction-timeouts.js';
 export type Statement = readonly [text: string, values: readonly unknown[]];
 
 /**
- * Tracks the store's writes in open transactions, and undoes them if a handler commits by itself and then fails.
+ * Tracks the store's writes in open transactions, so that they can be undone if a handler commits by itself and then fails.
  * Otherwise the event would stay recorded as handled and never be retried.
  */
 export class UndoLog<Tx> {
-  private readonly open = new Map<Tx, Records>();
+  private readonly open = new Map<Tx, TrackedWrites>();
 
   constructor(private readonly sql: StanSql<Tx>) {}
 
   /** Tracks a write with the statement that undoes it. The last column of `row` is the transaction id. */
   add(tx: Tx, row: SqlRow, undo: Statement): void {
     // Writes in the app's own transactions are not tracked.
-    const records = this.open.get(tx);
-    if (records === undefined) return;
-    records.id = String(getCells(row).at(-1));
-    // Undone in this order, so an event is parked again before the version is decremented, which marks it as due.
-    records.undo.push(undo);
+    this.open.get(tx)?.add(String(getCells(row).at(-1)), undo);
   }
 
   /**
-   * Runs `work` in the transaction `tx`, tracking the store's writes.
+   * Runs `work` in the transaction `tx`, and adds the store's writes to `writes`.
    * @param endSession - called with the transaction's id if `work` fails while a statement may still be running
    * @param onGone - called if `work` fails and the transaction's connection is lost
    */
   async during<T>(
     tx: Tx,
+    writes: TrackedWrites,
     work: (tx: Tx) => Promise<T>,
     endSession: (id: string) => Promise<void>,
     onGone: () => void,
   ): Promise<T> {
-    const records: Records = { id: undefined, undo: [] };
-    this.open.set(tx, records);
+    this.open.set(tx, writes);
     try {
       return await work(tx);
     } catch (error) {
-      const { id } = records;
+      const { id, guard } = writes;
       if (id === undefined) throw error;
       if (isUnfinished(error)) {
         // Not awaited: the only connection for it may be the one that the adapter is about to close.
         void endSession(id);
         throw error;
       }
+      writes.hasFailed = true;
+      if (guard?.isCommittedByWork === true) throw error;
       const text = `SELECT CASE txid_status(${id.split(' ')[0]}) WHEN 'committed' THEN 1 ELSE 0 END AS committed`;
-      const [row = {}] = await this.sql.query(tx, text, []).catch(async (cause: unknown) => {
+      const rows = guard?.rollback?.then(() => []) ?? this.sql.query(tx, text, []);
+      const [row = {}] = await rows.catch(async (cause: unknown) => {
         if (isConnectionGone(cause)) onGone();
         // An aborted transaction is idle, and will be rolled back entirely. Any other may be busy, and its ROLLBACK time out.
         if ((cause as DatabaseError).code !== failedTransaction) await endSession(id);
         return [];
       });
-      if (Number(getCells(row)[0]) !== 1) throw error;
-      // The handler may have started a new transaction.
-      for (const [undo, values] of [['ROLLBACK', []] as const, ...records.undo]) await this.sql.query(tx, undo, values);
-      throw new EarlyCommitError({ cause: error });
+      writes.isFoundCommitted = Number(getCells(row)[0]) === 1;
+      throw error;
     } finally {
       this.open.delete(tx);
     }
+  }
+}
+
+/** The store's writes in one transaction. */
+export class TrackedWrites {
+  readonly guard: ConnectionGuard | undefined;
+  /** A value of {@link transactionId}. */
+  id: string | undefined;
+  hasFailed = false;
+  isFoundCommitted = false;
+  /** Run in this order, so an event is parked again before the version is decremented, which marks it as due. */
+  readonly undo: Statement[] = [];
+
+  constructor(tx: unknown) {
+    this.guard = findGuard(tx);
+  }
+
+  /** Whether they are committed although the work has failed. Known once the transaction has ended. */
+  get needUndo(): boolean {
+    return this.hasFailed && (this.isFoundCommitted || this.guard?.isCommittedByWork === true);
+  }
+
+  add(id: string, undo: Statement): void {
+    this.id = id;
+    if (this.guard !== undefined) this.guard.transactionId ??= id.split(' ')[0];
+    this.undo.push(undo);
   }
 }
 
@@ -72,8 +96,3 @@ export class UndoLog<Tx> {
  * The last column of each statement that is tracked. It includes the backend's pid, since transaction ids repeat after a failover.
  */
 export const transactionId = "concat(txid_current(), ' ', pg_backend_pid()) AS transaction_id";
-
-interface Records {
-  id: string | undefined;
-  readonly undo: Statement[];
-}

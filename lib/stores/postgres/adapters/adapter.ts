@@ -34,8 +34,9 @@ export function createAdapter<Tx>(getPool: PoolGetter, sql: StanSql<Tx>): StanSq
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
 export function readPoolOption(given: unknown, owner: string): PoolGetter {
   const warning =
-    `${owner} has no option pool, so a connection may be reused with its transaction open after query_timeout, and none ` +
-    'is kept free for the outbox relay: if the library runs on a pg Pool, pass it as { pool }';
+    `${owner} has no option pool, so the store cannot see its connections: a statement that is not awaited may break a ` +
+    'transaction unnoticed, a connection may be reused with its transaction open after query_timeout, and none is kept free ' +
+    'for the outbox relay. If the library runs on a pg Pool, pass it as { pool }';
   if (given === undefined) return Object.assign(() => undefined, { getWarning: () => warning });
   const pool = wrapPgPool(given);
   if (pool === undefined) throw new InvalidOptionError('pool', 'a Pool of pg', given, { owner });

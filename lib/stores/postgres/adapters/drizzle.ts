@@ -1,6 +1,7 @@
+import type { ConnectionGuard } from '../connection-guard.js';
 import { guardPgPool, isEmitter } from '../pool-guards.js';
 import { wrapPgPool } from '../pools.js';
-import { withScopedClient } from '../scoped-client.js';
+import { scopeClient } from '../scoped-client.js';
 import { createAdapter } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
 import { transact } from './transact.js';
@@ -17,12 +18,12 @@ export function fromDrizzle<Tx extends DrizzleTransactionLike>(db: DrizzleDataba
     const result = await tx.execute(drizzleQuery(text, values) as never);
     return (Array.isArray(result) ? result : (result as { rows: unknown }).rows) as readonly SqlRow[];
   };
-  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
-    guarded.transaction((tx) => scopeDrizzleClient(tx, getPrimary(db).$client, steps), {
+  const begin = <T>(steps: (tx: Tx) => Promise<T>, guard: ConnectionGuard): Promise<T> =>
+    guarded.transaction((tx) => steps(scopeDrizzleClient(tx, guard, getPrimary(db).$client)), {
       isolationLevel: 'read committed',
     });
   return createAdapter<Tx>(() => wrapPgPool(db.$client), {
-    transaction: (work) => transact(begin, work, query),
+    transaction: (work) => transact({ begin, query }, work),
     query,
   });
 }
@@ -96,15 +97,15 @@ function extend<Base extends object>(base: Base, members: object): Base {
   return Object.create(base, Object.getOwnPropertyDescriptors(members)) as Base;
 }
 
-/** Over a pg pool, a Drizzle transaction keeps its client in `session.client`. */
-async function scopeDrizzleClient<Tx, T>(tx: Tx, pool: unknown, steps: (tx: Tx) => Promise<T>): Promise<T> {
+/**
+ * Over a pg pool, a Drizzle transaction keeps its client in `session.client`, and uses it even after its end. Any other `tx` is
+ * left alone. Over a single client, the session is that of the database itself.
+ */
+export function scopeDrizzleClient<Tx>(tx: Tx, guard: ConnectionGuard, pool: unknown): Tx {
   const { session } = tx as { readonly session?: { client?: unknown } };
-  const client = session?.client;
-  if (session === undefined || !isEmitter(client) || !isEmitter(pool)) return steps(tx);
-  return withScopedClient(client, pool, (scoped) => {
-    session.client = scoped;
-    return steps(tx);
-  });
+  if (isEmitter(session?.client) && isEmitter(pool) && session.client !== pool)
+    session.client = scopeClient(session.client, guard, { pool });
+  return tx;
 }
 
 /** The minimal object that Drizzle accepts as a query. */

@@ -13,11 +13,9 @@ export function fromKnex<Tx extends KnexTransactionLike>(knex: KnexLike<Tx>): St
     const result = await tx.raw(text.replace(/\$(\d+)/g, ':v$1'), named as never);
     return (result as { rows: readonly SqlRow[] }).rows;
   };
-  return createAdapter(() => wrapKnexPool(knex), {
-    transaction: (work) =>
-      transact((steps) => knex.transaction(steps, { isolationLevel: 'read committed' }), work, query),
-    query,
-  });
+  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
+    knex.transaction(steps, { isolationLevel: 'read committed' });
+  return createAdapter(() => wrapKnexPool(knex), { transaction: (work) => transact({ begin, query }, work), query });
 }
 
 /** @publicApi */

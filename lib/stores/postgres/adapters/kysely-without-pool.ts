@@ -1,18 +1,24 @@
 import { EventEmitter } from 'node:events';
 
+import type { ConnectionGuard } from '../connection-guard.js';
 import { ignoreErrors } from '../pool-guards.js';
+import { WatchedClient } from '../watched-client.js';
 
 /**
- * For the deprecated `fromKysely(db)` without `pool`: adds the `error` listener without which a lost connection crashes the
- * process. Kysely does not expose the pg client, but pg passes its protocol connection to a custom query's `submit()`, and one of
- * that connection's listeners leads to the client.
+ * For the deprecated `fromKysely(db)` without `pool`: attaches the guard, and adds the `error` listener without which a lost
+ * connection crashes the process. Kysely does not expose the pg client, but pg passes its protocol connection to a custom query's
+ * `submit()`, and one of that connection's listeners leads to the client.
  */
-export async function guardKyselyConnection(tx: unknown): Promise<void> {
+export async function guardKyselyConnection(tx: unknown, guard: ConnectionGuard | undefined): Promise<void> {
   await (tx as Partial<KyselyExecutorOwner> | undefined)?.getExecutor?.().provideConnection(async (connection) => {
     if (connection.constructor.name !== 'PostgresConnection' || guardedConnections.has(connection)) return;
+    // From now on, the client finds its guards by itself.
     guardedConnections.add(connection);
     const submit = (inner: EventEmitter): Error => {
-      ignoreErrors(findClient(inner));
+      const client = findClient(inner);
+      ignoreErrors(client);
+      const watched = client === undefined ? undefined : WatchedClient.watch(client);
+      if (guard !== undefined) watched?.attach(guard);
       // When `submit()` returns an error, pg sends nothing and continues with the next query.
       return new Error('there is nothing to send');
     };

@@ -1,3 +1,4 @@
+import type { ConnectionGuard } from '../connection-guard.js';
 import { createAdapter, readPoolOption } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
 import { guardKyselyConnection } from './kysely-without-pool.js';
@@ -31,16 +32,16 @@ export function fromKysely<Tx extends KyselyTransactionLike>(
     const { rows } = await tx.executeQuery(kyselyQuery(text, values) as never);
     return rows as readonly SqlRow[];
   };
+  const begin = <T>(steps: (tx: Tx) => Promise<T>, guard: ConnectionGuard): Promise<T> =>
+    db
+      .transaction()
+      .setIsolationLevel('read committed')
+      .execute(async (tx) => {
+        if (options.pool === undefined) await guardKyselyConnection(tx, guard);
+        return steps(tx);
+      });
   return createAdapter<Tx>(readPoolOption(options.pool, 'fromKysely()'), {
-    transaction: (work) =>
-      transact(
-        (steps) => db.transaction().setIsolationLevel('read committed').execute(steps),
-        async (tx) => {
-          if (options.pool === undefined) await guardKyselyConnection(tx);
-          return work(tx);
-        },
-        query,
-      ),
+    transaction: (work) => transact({ begin, query }, work),
     query,
   });
 }

@@ -20,14 +20,11 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(orm: MikroOrmL
   };
   // MikroORM 6 runs on Knex.
   const em = () => orm.em as { getConnection?(type: 'write'): { getKnex?(): unknown } };
+  const begin = <T>(steps: (manager: Manager) => Promise<T>): Promise<T> =>
+    // A literal, because importing the enum would load MikroORM.
+    orm.em.fork().transactional(steps, { isolationLevel: 'read committed' as never });
   return createAdapter(() => wrapKnexPool(em().getConnection?.('write').getKnex?.()), {
-    transaction: (work) =>
-      // A literal, because importing the enum would load MikroORM.
-      transact(
-        (steps) => orm.em.fork().transactional(steps, { isolationLevel: 'read committed' as never }),
-        work,
-        query,
-      ),
+    transaction: (work) => transact({ begin, query }, work),
     query,
   });
 }

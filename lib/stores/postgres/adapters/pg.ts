@@ -1,14 +1,15 @@
 import { isUnfinished } from '../../../core/errors/delivery.js';
 import { readOptionGroup } from '../../../core/options/read-options.js';
 import { Expect } from '../../../core/options/rules.js';
-import { DatabaseError, failedTransaction } from '../database-error.js';
+import type { ConnectionGuard } from '../connection-guard.js';
 import { begin, PipelinedTransaction } from '../pipelining.js';
-import { ignoreErrors } from '../pool-guards.js';
+import { ignorePoolErrors } from '../pool-guards.js';
 import { releasePgClient, wrapPgPool } from '../pools.js';
-import { withScopedClient } from '../scoped-client.js';
+import { scopeClient } from '../scoped-client.js';
 import { statementNames } from '../statement-names.js';
 import { createAdapter } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
+import { transact } from './transact.js';
 
 /**
  * Adapter for a pg `Pool`. Handlers get a pool client as their transaction.
@@ -25,8 +26,8 @@ export function fromPg<Client extends PgClientLike>(
     // pg also takes a query config in place of the text.
     return [name === undefined ? text : ({ name, text } as unknown as string), [...values]];
   };
-  ignoreErrors(pool);
-  const transaction = async <T>(work: (client: Client) => Promise<T>): Promise<T> => {
+  ignorePoolErrors(pool);
+  const run = async <T>(steps: (client: Client) => Promise<T>, guard: ConnectionGuard): Promise<T> => {
     const client = await pool.connect();
     let broken: Error | undefined;
     const markBroken = (error: Error) => (broken = error);
@@ -35,19 +36,19 @@ export function fromPg<Client extends PgClientLike>(
     try {
       const pipeline = Reflect.get(client, 'pipeline') === true ? new PipelinedTransaction(client, toQuery) : undefined;
       if (pipeline === undefined) await client.query(begin);
-      const result = await (pipeline?.run(pool, work) ?? withScopedClient(client, pool, work));
-      const { command } = await (pipeline?.commit() ?? client.query('COMMIT'));
-      if (command !== 'COMMIT')
-        throw new DatabaseError('a statement of the transaction failed, so Postgres rolled it back', failedTransaction);
+      const result = await steps(
+        pipeline?.scope(guard, pool, members) ?? scopeClient(client, guard, { pool }, members),
+      );
+      await guard.send(['COMMIT']);
       return result;
     } catch (error) {
-      // The handler is still running: a rollback would wait for its statement, and its later writes would autocommit.
+      // The guard has closed the connection of a handler that is still running.
       if (isUnfinished(error)) broken = error;
       // If the rollback fails, the connection must not return to the pool with an open transaction.
       else
-        await client.query('ROLLBACK').catch((cause: unknown) => {
-          broken = cause instanceof Error ? cause : new Error('the rollback failed', { cause });
-        });
+        await Promise.resolve(guard.isOpening ? client.query('ROLLBACK') : guard.send(['ROLLBACK'])).catch(
+          (cause: unknown) => (broken = cause instanceof Error ? cause : new Error('the rollback failed', { cause })),
+        );
       throw error;
     } finally {
       // A broken connection keeps the listener, because closing it may emit another error.
@@ -55,11 +56,15 @@ export function fromPg<Client extends PgClientLike>(
       releasePgClient(client, broken);
     }
   };
-  return createAdapter(() => wrapPgPool(pool), {
-    transaction,
-    query: async (client, text, values) => (await client.query(...toQuery(text, values))).rows,
-  });
+  const query = async (client: Client, text: string, values: readonly unknown[]) =>
+    (await client.query(...toQuery(text, values))).rows;
+  // pg queues a statement as soon as it is called, and the guard sees the reply to COMMIT, so no check is needed.
+  const library = { begin: run, query, check: () => undefined };
+  return createAdapter(() => wrapPgPool(pool), { transaction: (work) => transact(library, work), query });
 }
+
+/** A handler's `release()` would give the open transaction to the pool's next user. */
+const members = { release: () => undefined };
 
 /** @publicApi */
 export class PgAdapterOptions {

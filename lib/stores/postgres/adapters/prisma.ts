@@ -13,9 +13,12 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
   const { pool, ...limits } = options;
   const query = async (tx: Tx, text: string, values: readonly unknown[]) =>
     (await tx.$queryRawUnsafe(text, ...values)) as readonly SqlRow[];
+  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
+    prisma.$transaction(steps, { ...limits, isolationLevel: 'ReadCommitted' });
+  // A wrapper may have only `$transaction`.
+  const outside = Reflect.get(prisma, '$queryRawUnsafe') === undefined ? undefined : (prisma as unknown as Tx);
   return createAdapter(readPoolOption(pool, 'fromPrisma()'), {
-    transaction: (work) =>
-      transact((steps) => prisma.$transaction(steps, { ...limits, isolationLevel: 'ReadCommitted' }), work, query),
+    transaction: (work) => transact({ begin, query, outside }, work),
     query,
   });
 }

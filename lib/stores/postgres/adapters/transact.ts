@@ -1,46 +1,125 @@
 import { isUnfinished, waitForHandler } from '../../../core/errors/delivery.js';
+import type { UnfinishedHandlerError } from '../../../core/errors/delivery.js';
+import { TransactionRolledBackError } from '../../../core/errors/stores-and-tools.js';
+import { runTransaction } from '../../../core/store/run-transaction.js';
+import type { TransactionGuard } from '../../../core/store/run-transaction.js';
 import { withStoreTimeout } from '../../../core/store/store-timeout.js';
+import { setImmediate } from '../../../core/util/clock.js';
+import { ConnectionGuard } from '../connection-guard.js';
+import { failedTransaction, toDatabaseError } from '../database-error.js';
+import { getCells } from '../rows.js';
+import { transactionContext } from '../transaction-context.js';
 import { isConnectionGone } from '../transaction-timeouts.js';
 import type { StanSql } from './adapter.js';
 
-/**
- * Runs `work` in a transaction of the app's library, and checks before the commit that it has not been aborted. After a
- * failed statement Postgres turns COMMIT into a silent rollback, so a handler that swallowed the error would have its
- * event acked and its writes lost.
- *
- * If the handler is given up, the library's callback lasts until the connection is closed or the handler has ended, even after
- * this has rejected: a statement that the handler queued behind the library's ROLLBACK would autocommit.
- * @param check - runs any statement, which fails in an aborted transaction
- */
-export function transact<Tx, T>(
-  begin: (steps: (tx: Tx) => Promise<T>) => Promise<T>,
-  work: (tx: Tx) => Promise<T>,
-  query: StanSql<Tx>['query'],
-  check = (tx: Tx): Promise<unknown> => query(tx, 'SELECT 1 AS sound', []),
-): Promise<T> {
-  return new Promise<T>((resolve, reject: (error: unknown) => void) => {
-    let failure: { readonly error: unknown } | undefined;
-    const steps = async (tx: Tx): Promise<T> => {
-      try {
-        const result = await work(tx);
-        await check(tx);
-        return result;
-      } catch (error) {
-        failure = { error };
-        if (!isUnfinished(error)) throw error;
-        // The store ends the session from another connection, which may not be available. This statement needs none.
-        const isClosed = query(tx, 'SELECT pg_terminate_backend(pg_backend_pid())', []).then(
-          () => true,
-          isConnectionGone,
-        );
-        await withStoreTimeout(() => isClosed).catch(() => undefined);
-        reject(error);
-        if (!(await isClosed)) await waitForHandler(error);
-        throw error;
-      }
-    };
-    // If the rollback fails too, some libraries report only the rollback's error.
-    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what was thrown, unchanged
-    begin(steps).then(resolve, (error: unknown) => reject(failure === undefined ? error : failure.error));
-  });
+/** Runs `work` in a transaction of the app's library, under the rules of `runTransaction()`. All adapters use it. */
+export async function transact<Tx, T>(library: Library<Tx>, work: (tx: Tx) => Promise<T>): Promise<T> {
+  const guard = new ConnectionGuard();
+  let owned: Tx | undefined;
+  const start = (tx: Tx): Promise<T> => {
+    guard.start();
+    // A `TransactionHost` that joins another transaction passes the same `tx`.
+    if (!guards.has(tx)) guards.set((owned = tx), guard);
+    return work(tx);
+  };
+  try {
+    return await runTransaction(
+      (steps) => transactionContext.run(guard, () => library.begin(steps, guard)),
+      start,
+      new PostgresGuard(library, guard),
+    );
+  } finally {
+    guards.delete(owned);
+    guard.release();
+  }
+}
+
+/** The guard of an open transaction, unless a custom adapter has opened it. */
+export function findGuard(tx: unknown): ConnectionGuard | undefined {
+  return guards.get(tx);
+}
+
+const guards = new Map<unknown, ConnectionGuard>();
+
+/** What {@link transact} needs of a database library. */
+export interface Library<Tx> {
+  /** The library's `transaction()`. The guard finds its connection by itself if that comes from a guarded pool. */
+  begin<T>(steps: (tx: Tx) => Promise<T>, guard: ConnectionGuard): Promise<T>;
+  readonly query: StanSql<Tx>['query'];
+  /** Replaces the statement before the commit. */
+  readonly check?: (tx: Tx) => Promise<unknown> | undefined;
+  /** What `query` takes as `tx` for a statement outside of a transaction. Only needed if the pool may be unknown. */
+  readonly outside?: Tx | undefined;
+  /** Whether a given-up handler's writes would go to another connection once the library has ended the transaction. */
+  readonly mustOutlastHandler?: boolean;
+}
+
+/** Where the `ConnectionGuard` has no connection, as with an unknown pool, statements do what they can in its place. */
+class PostgresGuard<Tx> implements TransactionGuard<Tx> {
+  /** Resolves with whether the connection of a given-up handler was closed. */
+  private isClosed: Promise<boolean> | undefined;
+
+  constructor(
+    private readonly library: Library<Tx>,
+    private readonly guard: ConnectionGuard,
+  ) {}
+
+  async finish(tx: Tx): Promise<void> {
+    const { guard } = this;
+    const committing = guard.finish();
+    if (committing !== undefined) await committing;
+    try {
+      if (!guard.isCommittedByWork) await this.check(tx);
+    } catch (error) {
+      // An error with a code of its own says more, such as Prisma's for the timeout at which it rolled back.
+      const { code = failedTransaction } = toDatabaseError(error, '');
+      if (guard.failure === undefined || code !== failedTransaction) throw error;
+    }
+    if (guard.failure !== undefined) throw guard.failure.error;
+  }
+
+  async revoke(tx: Tx, error: unknown): Promise<void> {
+    if (!isUnfinished(error)) return this.guard.revoke(error);
+    this.guard.abandon(error);
+    if (this.guard.isAttached) return;
+    // The store ends the session from another connection, which may not be available. This statement needs none.
+    const terminating = this.library.query(tx, 'SELECT pg_terminate_backend(pg_backend_pid())', []);
+    const isClosed = (this.isClosed = terminating.then(() => true, isConnectionGone));
+    await withStoreTimeout(() => isClosed).catch(() => undefined);
+  }
+
+  /** On a connection that is still open, a statement that the handler queued behind the library's ROLLBACK would autocommit. */
+  async whenSafeToEnd(error: UnfinishedHandlerError): Promise<void> {
+    if (this.library.mustOutlastHandler === true || (await this.isClosed) === false) await waitForHandler(error);
+  }
+
+  isCommitted(): boolean | undefined | Promise<boolean> {
+    const { isAttached, isCommitted, transactionId } = this.guard;
+    const { outside } = this.library;
+    if (isAttached) return isCommitted;
+    if (outside === undefined || transactionId === undefined) return undefined;
+    return this.isAborted(outside, transactionId).then((isAborted) => !isAborted);
+  }
+
+  /**
+   * Any statement fails in an aborted transaction. Its round trip also lets a statement that the handler has not awaited
+   * reach the connection before the COMMIT.
+   */
+  private async check(tx: Tx): Promise<void> {
+    const { check, query, outside } = this.library;
+    const id = this.guard.seesEnd ? undefined : this.guard.transactionId;
+    if (check !== undefined) await check(tx);
+    else if (id === undefined) await query(tx, 'SELECT 1 AS sound', []);
+    if (id === undefined) return;
+    // The round trip is better spent after the COMMIT, where no statement can come between.
+    if (outside !== undefined && !this.guard.isAttached) await new Promise((resolve) => setImmediate(resolve));
+    else if (await this.isAborted(tx, id)) throw new TransactionRolledBackError();
+  }
+
+  private async isAborted(tx: Tx, id: string): Promise<boolean> {
+    const [row = {}] = await this.library.query(tx, 'SELECT txid_status(CAST(CAST($1 AS text) AS bigint)) AS status', [
+      id,
+    ]);
+    return getCells(row)[0] === 'aborted';
+  }
 }

@@ -1,10 +1,10 @@
-import { isUnfinished, waitForHandler } from '../../../core/errors/delivery.js';
+import type { ConnectionGuard } from '../connection-guard.js';
 import { ignoreErrors } from '../pool-guards.js';
 import { findPoolGetter, registerPool } from '../pools.js';
 import { withoutQueueing } from '../spare-connection.js';
 import { createAdapter, readPoolOption } from './adapter.js';
 import type { StanSql } from './adapter.js';
-import { isUnguardedDrizzle } from './drizzle.js';
+import { isUnguardedDrizzle, scopeDrizzleClient } from './drizzle.js';
 import { guardKyselyConnection } from './kysely-without-pool.js';
 import { transact } from './transact.js';
 
@@ -26,25 +26,24 @@ export function fromTransactionHost<Tx>(
   const inherited = options.pool === undefined ? findPoolGetter(query) : undefined;
   const source = inherited ?? readPoolOption(options.pool, 'fromTransactionHost()');
   const getPool = Object.assign(() => source(), { getWarning: () => checkDrizzle(host) ?? source.getWarning?.() });
-  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
-    host.withTransaction(async () => {
+  const isActive = () => (host as { isTransactionActive?(): boolean }).isTransactionActive?.() === true;
+  const begin = <T>(steps: (tx: Tx) => Promise<T>, guard: ConnectionGuard): Promise<T> => {
+    const isJoining = isActive();
+    return host.withTransaction(async () => {
       const { tx } = host;
+      const pool = getPool();
       // No adapter may have seen the host's pool, so its connections may lack an error listener.
-      if (getPool() === undefined) await guardKyselyConnection(tx);
+      if (pool === undefined) await guardKyselyConnection(tx, isJoining ? undefined : guard);
       ignoreErrors(tx);
-      try {
-        return await steps(tx);
-      } catch (error) {
-        // After this callback `host.tx` is the app's plain connection, where the handler's writes would autocommit.
-        if (isUnfinished(error)) await waitForHandler(error);
-        throw error;
-      }
+      return steps(guard.isAttached ? scopeDrizzleClient(tx, guard, pool?.identity) : tx);
     });
+  };
+  // After the host's callback, `host.tx` is the app's plain connection, where a handler's writes would autocommit.
+  const library = { begin, query, mustOutlastHandler: true };
   const queued = createAdapter<Tx>(getPool, {
-    transaction: (work) => transact(begin, work, query),
+    transaction: (work) => transact(library, work),
     query: (tx, text, values) => query(tx, text, values),
   });
-  const isActive = () => (host as { isTransactionActive?(): boolean }).isTransactionActive?.() === true;
   // A call that joins the app's transaction already has a connection, for which the holders of the slots may be waiting.
   const transaction: StanSql<Tx>['transaction'] = (work) =>
     isActive() ? withoutQueueing(() => queued.transaction(work)) : queued.transaction(work);

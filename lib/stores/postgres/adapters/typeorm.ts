@@ -29,14 +29,15 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
     const usesDefault = isDefault === true && getPool() !== undefined && source.options?.isolationLevel === undefined;
     const begin: typeof source.transaction = (steps) =>
       usesDefault ? source.transaction(steps) : dataSource.transaction('READ COMMITTED', steps);
-    return transact(begin, work, query, async (manager) => {
+    const check = async (manager: Manager): Promise<void> => {
       const [row] = await query(manager, 'SHOW default_transaction_isolation', []);
       if (row?.['default_transaction_isolation'] === 'read committed') return void (isDefault ??= true);
       isDefault = false;
       // As a conflict, an event's transaction is repeated at once.
       if (usesDefault)
         throw new DatabaseError('default_transaction_isolation has changed; try again', serializationFailure);
-    });
+    };
+    return transact({ begin, query, check }, work);
   };
   return createAdapter(getPool, { transaction, query });
 }

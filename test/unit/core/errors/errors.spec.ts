@@ -51,6 +51,11 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: true,
     says: ["committed the event store's transaction", 'the cause', 'leave BEGIN, COMMIT and ROLLBACK to the store'],
   },
+  STAN_TRANSACTION_ROLLED_BACK: {
+    error: new errors.TransactionRolledBackError({ cause }),
+    retryable: true,
+    says: ['rolled back, although the handler did not throw', 'throw an error instead'],
+  },
   STAN_TRANSACTION_TIMEOUT: {
     error: new errors.TransactionTimeoutError('transaction_timeout', '5s', { cause }),
     retryable: true,

@@ -1,24 +1,25 @@
 import { expect, it } from 'vitest';
-import { withScopedClient } from '../../../../lib/stores/postgres/scoped-client.js';
+import { fromPg } from '../../../../lib/stores/postgres/index.js';
 
 it.each(['delete', 'assignment', 'nothing'])(
   'a handler can wrap query() of its transaction, and undo that by %s',
   async (undo) => {
     const [sent, counted]: [string[], string[]] = [[], []];
-    const client = { query: (text: string) => sent.push(text) };
-    await withScopedClient(client, {}, async (tx) => {
+    const client = { query: async (text: string) => sent.push(text), release: () => undefined };
+    const sql = fromPg({ connect: async () => client });
+    await sql.transaction(async (tx) => {
       const { query } = tx;
       tx.query = (text) => {
         counted.push(text);
         return query.call(tx, text);
       };
-      tx.query('first');
+      await tx.query('first');
       if (undo === 'delete') Reflect.deleteProperty(tx, 'query');
       if (undo === 'assignment') tx.query = query;
-      tx.query('second');
+      await tx.query('second');
     });
-    await withScopedClient(client, {}, async (tx) => tx.query('next transaction'));
-    expect(sent).toEqual(['first', 'second', 'next transaction']);
+    await sql.transaction(async (tx) => tx.query('next transaction'));
+    expect(sent.filter((text) => !/^(BEGIN|COMMIT)/.test(text))).toEqual(['first', 'second', 'next transaction']);
     expect(counted).toEqual(undo === 'nothing' ? ['first', 'second'] : ['first']);
   },
 );

@@ -1,0 +1,72 @@
+import { isUnfinished } from '../errors/delivery.js';
+import type { UnfinishedHandlerError } from '../errors/delivery.js';
+import { TransactionRolledBackError } from '../errors/stores-and-tools.js';
+
+/**
+ * Runs `work` in a transaction of the app's database library. Every store goes through here, for two rules:
+ *
+ * 1. It resolves only if the work has finished and the transaction is known to be committed. The library's own result
+ *    proves neither: Knex resolves at a `rollback()`, and most libraries ignore that Postgres has turned a COMMIT into a rollback.
+ * 2. Once the work has failed, nothing that is sent through the transaction takes effect, such as the next statement of
+ *    another branch of `Promise.all()`.
+ *
+ * To end a transaction whose handler is still running, reject `work` with an `UnfinishedHandlerError`. This then rejects
+ * without waiting for the handler or its statement.
+ * @param begin - the library's `transaction()`
+ * @param guard - missing for an unknown library, which then has to keep rule 2 itself
+ * @throws TransactionRolledBackError (STAN_TRANSACTION_ROLLED_BACK)
+ */
+export function runTransaction<Tx, T>(
+  begin: (steps: (tx: Tx) => Promise<T>) => Promise<unknown>,
+  work: (tx: Tx) => Promise<T>,
+  guard?: TransactionGuard<Tx>,
+): Promise<T> {
+  return new Promise<T>((resolve, reject) => {
+    let attempt: Promise<T> | undefined;
+    let isRunning = false;
+    const steps = async (tx: Tx): Promise<T> => {
+      isRunning = true;
+      try {
+        const result = await work(tx);
+        await guard?.finish(tx);
+        return result;
+      } catch (error) {
+        await guard?.revoke(tx, error);
+        if (guard !== undefined && isUnfinished(error)) {
+          reject(error);
+          await guard.whenSafeToEnd(error);
+        }
+        throw error;
+      } finally {
+        isRunning = false;
+      }
+    };
+    const onResolved = async (): Promise<T> => {
+      const hasEndedEarly = isRunning;
+      const result = await attempt;
+      if (attempt === undefined || !((await guard?.isCommitted()) ?? !hasEndedEarly))
+        throw new TransactionRolledBackError();
+      return result as T;
+    };
+    const onRejected = async (error: unknown): Promise<never> => {
+      // If the rollback fails too, some libraries report only that. A custom adapter may translate errors on purpose.
+      await (guard === undefined ? attempt?.catch(() => undefined) : attempt);
+      throw error;
+    };
+    begin((tx) => (attempt = steps(tx)))
+      .then(onResolved, onRejected)
+      .then(resolve, reject);
+  });
+}
+
+/** What a database has to do for the rules of {@link runTransaction}. */
+export interface TransactionGuard<Tx> {
+  /** Called when the work has returned. Rejects if the transaction cannot commit. */
+  finish(tx: Tx): Promise<void>;
+  /** Called when the work has failed. From this call on, nothing that is sent through `tx` may take effect. Never rejects. */
+  revoke(tx: Tx, error: unknown): Promise<void>;
+  /** Resolves when the library may clean up, although a given-up handler may still be using `tx`. */
+  whenSafeToEnd(error: UnfinishedHandlerError): Promise<void>;
+  /** Asked when the library has resolved. Undefined if the guard could not see the commit. */
+  isCommitted(): boolean | undefined | Promise<boolean>;
+}
