@@ -138,6 +138,8 @@ export interface HandlerDelivery {
    * replacement. See `classifyFailure()`.
    */
   failedWith(error: unknown): void;
+  /** The errors recorded by `failedWith()`, oldest first. */
+  readonly replacedErrors?: readonly unknown[];
 }
 
 retainShape(new Run(new TrackedEvent({} as DriverMessage, delivered, 0.5, {} as EventOwner), undefined, {} as RunHost));

@@ -1,4 +1,5 @@
 import type { DeadLetter } from '../dead-letters/dead-letter.js';
+import { tryInspect } from '../delivery/classify-failure.js';
 import type { FailureClassifier } from '../delivery/classify-failure.js';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';
@@ -6,7 +7,7 @@ import type { HandlerDelivery } from '../delivery/run.js';
 import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
 import type { WaitingStream } from '../driver/waiting-stream.js';
-import { MissingEventIdError } from '../errors/delivery.js';
+import { isUnfinished, MissingEventIdError } from '../errors/delivery.js';
 import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
 import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-once.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
@@ -114,7 +115,10 @@ const conflictBackoff = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
  * The body of a transaction. It calls the handler through `run`, so that handler errors can be distinguished from store
  * errors.
  */
-export type TransactionWork<T> = (tx: unknown, run: (handler: () => Promise<void>) => Promise<void>) => Promise<T>;
+export type TransactionWork<T> = (tx: unknown, run: RunHandler) => Promise<T>;
+
+/** @param delivery - has the errors that the handler's filters and interceptors have replaced */
+type RunHandler = (handler: () => Promise<void>, delivery?: Pick<HandlerDelivery, 'replacedErrors'>) => Promise<void>;
 
 /**
  * Runs a transaction of the store, and repeats it after a conflict with another one. Rejects with exactly what the
@@ -126,32 +130,40 @@ export async function inTransaction<T>(
   work: TransactionWork<T>,
   clock: Pick<Clock, 'after'> = systemClock,
 ): Promise<T> {
+  const isConflict = (error: unknown): boolean => tryInspect(() => store.isConflict(error)) === true;
   for (let runs = 1; ; runs += 1) {
-    let failure: { readonly error: unknown } | undefined;
+    /** `thrown` is what the store gets. */
+    let failure: { readonly error: unknown; readonly thrown: unknown } | undefined;
     let hasBegun = false as boolean;
+    const run: RunHandler = async (handler, delivery) => {
+      hasBegun = true;
+      const known = delivery?.replacedErrors?.length;
+      try {
+        await handler();
+      } catch (error) {
+        failure = { error, thrown: error };
+        if (isUnfinished(error)) throw error;
+      }
+      // A conflict is no failure of the event, whatever an exception filter or interceptor has made of it.
+      const conflict = delivery?.replacedErrors?.slice(known).find(isConflict);
+      if (conflict !== undefined) failure = { error: failure?.error ?? conflict, thrown: conflict };
+      if (failure !== undefined) throw failure.thrown;
+    };
     const attempt = (tx: unknown): Promise<T> => {
       // The store may retry the callback itself, so reset the state of the previous attempt.
       failure = undefined;
       hasBegun = false;
-      return work(tx, async (handler) => {
-        hasBegun = true;
-        try {
-          await handler();
-        } catch (error) {
-          failure = { error };
-          throw error;
-        }
-      });
+      return work(tx, run);
     };
     try {
       return await store.transaction(attempt);
     } catch (error) {
-      const isConflict = store.isConflict(error) || (failure !== undefined && store.isConflict(failure.error));
-      if (isConflict && runs < maxConflictAttempts) {
+      // Neither of these may be repeated at once: the handler's writes have stayed, or it is still running.
+      if (hasBegun && (isTransactionError(error) || isUnfinished(error))) throw error;
+      if ((isConflict(error) || (failure !== undefined && isConflict(failure.thrown))) && runs < maxConflictAttempts) {
         await conflictPause(runs, clock);
         continue;
       }
-      if (hasBegun && isTransactionError(error)) throw error;
       // Throw the original error, which the store's adapter may have wrapped.
       if (failure !== undefined) throw failure.error;
       throw new EventStoreError(action, { cause: error }, hasBegun);

@@ -121,16 +121,20 @@ export class Gates {
       signal.throwIfAborted();
       delivery.waitsFor = undefined;
       this.connections.serve();
+      let onAbort = (): void => undefined;
       try {
         await new Promise<void>((resolve, reject) => {
           const running = handler.run(data, delivery, transaction);
           running.then(resolve, reject);
-          // For this error the adapters roll back, and make sure that the handler's later writes fail.
-          signal.addEventListener('abort', () => {
+          // For this error `runTransaction()` rolls back at once, and the handler's later writes fail.
+          onAbort = () => {
             if (isUnfinished(signal.reason)) reject(withRunningHandler(signal.reason, running));
-          });
+          };
+          signal.addEventListener('abort', onAbort);
         });
       } finally {
+        // The store repeats a run after a conflict, with the same signal.
+        signal.removeEventListener('abort', onAbort);
         delivery.waitsFor = 'the event store to end its transaction';
       }
     };

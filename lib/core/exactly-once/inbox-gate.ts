@@ -24,7 +24,7 @@ export class InboxGate {
     const id = getMessageId(this.options, data, delivery);
     const isNew = await inTransaction(store, 'record an event', async (tx, run) => {
       if (!(await store.recordInbox(tx, this.consumer, id, Date.now()))) return false;
-      await run(() => this.handler.run(data, delivery, tx));
+      await run(() => this.handler.run(data, delivery, tx), delivery);
       return true;
     });
     if (isNew) return undefined;

@@ -89,7 +89,7 @@ export class VersionGate {
         const outcome = taken.attempts > attempts ? 'early' : await store.advance(tx, entity);
         found.isEarly = outcome === 'early';
         if (found.isEarly) throw new StillEarly();
-        if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx));
+        if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx), delivery);
         const rounded = outcome === 'stale' ? this.checkKey(entity, data, delivery) : undefined;
         // Through `run`, so that it counts as a failure of the event, not of the store.
         if (rounded !== undefined) await run(() => Promise.reject(rounded));
@@ -138,7 +138,7 @@ export class VersionGate {
     const { store } = this.setup;
     return inTransaction(store, 'count an event', async (tx, run) => {
       const outcome = await store.advance(tx, entity);
-      if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx));
+      if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx), delivery);
       return outcome;
     });
   }

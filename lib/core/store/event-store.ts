@@ -33,12 +33,19 @@ export abstract class StanEventStore<Tx = unknown> {
   /** Describes what is unsafe about the store's set-up, if anything. Logged once, at the start. */
   getSetupWarning?(): string | undefined;
 
+  /**
+   * Says what to do if the library's writes do not join the transaction by themselves, although they could. Logged at the start
+   * if a handler takes neither the transaction nor its context.
+   */
+  getImplicitTransactionWarning?(): string | undefined;
+
   /** The database's time limit for a transaction, if it has one. */
   transactionLimit?(): Promise<TransactionLimit | undefined>;
 
   /**
    * Runs `work` in one READ COMMITTED transaction. Rejects with the error of `work`, and also whenever the transaction
-   * did not commit, as when `work` swallowed a failed statement.
+   * did not commit, as when `work` swallowed a failed statement or rolled back. Once `work` has failed, nothing that is
+   * sent through `tx` may take effect.
    */
   abstract transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
 

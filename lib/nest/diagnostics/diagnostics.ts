@@ -15,6 +15,7 @@ import { findIgnoredMethods, findNatsHandlers, findOtherTransportHandlers } from
 import { NameClashDetector } from './name-clash.js';
 import { checkNatsTransport } from './nats-transport.js';
 import { checkSharedClientId } from './shared-client-id.js';
+import { checkImplicitTransaction } from './store-setup.js';
 
 /**
  * The warnings about set-ups that are allowed but probably a mistake, in the order in which a starting server checks
@@ -40,6 +41,10 @@ const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscrib
     },
     function handlerOptions({ handlers, warn }) {
       for (const handler of handlers) checkHandlerOptions(handler, warn);
+    },
+    function implicitTransaction(server) {
+      const warning = checkImplicitTransaction(server);
+      if (warning !== undefined) server.warn(warning);
     },
   ],
   afterSubscribe: [

@@ -1,4 +1,6 @@
 import type { StanEventStore } from '../../core/store/event-store.js';
+import type { CheckedHandlers } from '../handlers/handlers.js';
+import { takesOnlyPayload } from '../patches/direct-call.js';
 
 /** Logs the warning of a store once, although a server and an outbox may share it. */
 export function checkStoreSetup(store: StanEventStore | undefined, warn: (text: string) => void): void {
@@ -6,6 +8,15 @@ export function checkStoreSetup(store: StanEventStore | undefined, warn: (text: 
   checked.add(store);
   const warning = store.getSetupWarning?.();
   if (warning !== undefined) warn(warning);
+}
+
+/** Returns a warning if handlers have no way to write in their transaction. */
+export function checkImplicitTransaction({ store, transactional }: CheckedHandlers): string | undefined {
+  const names = transactional.filter(({ callback }) => takesOnlyPayload(callback)).map(({ name }) => name);
+  const advice = names.length === 0 ? undefined : store?.getImplicitTransactionWarning?.();
+  if (advice === undefined) return undefined;
+  const handlers = names.length === 1 ? `${names[0]} takes` : `${names[0]} and ${names.length - 1} more take`;
+  return `${handlers} neither @StanTransaction() nor @Ctx(), so writes miss the transaction, and a retry repeats them: ${advice}`;
 }
 
 const checked = new WeakSet<object>();

@@ -14,6 +14,11 @@ export function getPayloadParameters(handler: MessageHandler): readonly PayloadP
   return (handler as RecordedHandler)[recordKey]?.payloads ?? [];
 }
 
+/** Whether a handler's method is known to get nothing but the payload, so that it cannot reach its context. */
+export function takesOnlyPayload(handler: MessageHandler): boolean {
+  return (handler as RecordedHandler)[recordKey]?.takesOnlyPayload === true;
+}
+
 /** Records what Nest puts around each handler while it registers them. */
 export class CallRecorder {
   private latest: CallRecord | undefined;
@@ -52,6 +57,7 @@ export class CallRecorder {
         this.latest = {
           directCall: isWrapped ? undefined : createDirectCall(parts, call),
           payloads: listPayloads(parts),
+          takesOnlyPayload: parts.params?.every(({ type }) => type === payloadType) === true,
         };
         return call;
       },
@@ -115,6 +121,7 @@ interface RecordedHandler {
 interface CallRecord {
   readonly directCall: HandlerCall | undefined;
   readonly payloads: readonly PayloadParameter[];
+  readonly takesOnlyPayload: boolean;
 }
 
 interface PayloadParameter {

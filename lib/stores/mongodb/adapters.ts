@@ -1,4 +1,6 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
+import { setImmediate } from '../../core/util/clock.js';
+import type { MongoDatabase, MongoSession } from './driver.js';
 
 /**
  * Adapter for a `MongoClient` of the official driver. Handlers get a `ClientSession` as their transaction.
@@ -33,17 +35,53 @@ export function fromMongo<Session>(client: MongoClientLike<Session>, database?: 
  */
 export function fromMongoose<Session>(connection: MongooseConnectionLike<Session>): StanMongo<Session> {
   if (!hasMethods(connection, ['getClient', 'startSession'])) throw notAConnection('a Connection', connection);
+  const getStorage = () =>
+    (connection.base as { transactionAsyncLocalStorage?: SessionStorage } | undefined)?.transactionAsyncLocalStorage;
   return {
     connect: async () => {
       if (!isOpen(connection)) await untilOpen(connection);
       return { client: connection.getClient() as MongoClientLike<Session>, database: connection.db };
     },
     run: (session, work) => {
-      const base = connection.base as { transactionAsyncLocalStorage?: SessionStorage } | undefined;
-      const storage = base?.transactionAsyncLocalStorage;
+      const storage = getStorage();
       return storage === undefined ? work() : storage.run({ session }, work);
     },
+    // Since mongoose 5.10.
+    ...(hasMethods(connection, ['transaction']) && { withSession: (work) => withMongooseSession(connection, work) }),
+    getImplicitSessionWarning: () =>
+      getStorage() === undefined
+        ? "call mongoose.set('transactionAsyncLocalStorage', true) (mongoose 7.8, 8.4 or later), or pass the session from " +
+          '@StanTransaction() to each operation'
+        : undefined,
   };
+}
+
+/**
+ * Takes the session from `connection.transaction()`, which marks documents as unsaved again if its callback fails. Otherwise
+ * `save()` would write nothing in the next attempt. The store still commits and retries by itself.
+ */
+async function withMongooseSession<Session, T>(
+  connection: MongooseConnectionLike<Session>,
+  work: (session: Session) => Promise<T>,
+): Promise<T> {
+  // During a failover, mongoose would give up after `bufferTimeoutMS`, with an error that does not allow a retry.
+  if (connection.readyState !== connected) await (connection.db as MongoDatabase).command({ ping: 1 });
+  const owner = connection as unknown as { transaction(work: (session: Session) => Promise<void>): Promise<unknown> };
+  return new Promise<T>((resolve, reject) => {
+    const run = async (session: Session): Promise<void> => {
+      // This sends nothing, since the transaction has had no operation.
+      await (session as MongoSession).abortTransaction();
+      try {
+        resolve(await work(session));
+      } catch (error) {
+        // After mongoose has reset the documents, but without waiting for its rollback on a server that may be down.
+        setImmediate(reject, error);
+        // Without the label for which the driver would repeat the callback.
+        throw new Error('the transaction has failed', { cause: error });
+      }
+    };
+    owner.transaction(run).catch((error: unknown) => setImmediate(reject, error));
+  });
 }
 
 // These types are structural, so neither package is imported and the app chooses the versions.
@@ -57,6 +95,13 @@ export interface StanMongo<Session> {
   connect(): Promise<{ readonly client: MongoClientLike<Session>; readonly database: unknown }>;
   /** Runs `work` with `session` as the library's implicit session, if the library supports that. */
   run<T>(session: Session, work: () => Promise<T>): Promise<T>;
+  /**
+   * Runs `work` with a new session that has no transaction, and settles like it. `work` commits and ends the session. Without
+   * this method the session comes from the client.
+   */
+  withSession?<T>(work: (session: Session) => Promise<T>): Promise<T>;
+  /** Says what to do if the library could pass the session implicitly, but is not set up to. */
+  getImplicitSessionWarning?(): string | undefined;
 }
 
 /** @publicApi */
@@ -88,7 +133,7 @@ function isOpen({ db }: MongooseConnectionLike<unknown>): boolean {
   return db !== undefined && db !== null;
 }
 
-const connecting = 2;
+const [connected, connecting] = [1, 2];
 
 async function untilOpen(connection: MongooseConnectionLike<unknown>): Promise<void> {
   await connection.asPromise?.();

@@ -8,7 +8,7 @@ export interface MongoSession {
   startTransaction(options: object): void;
   inTransaction(): boolean;
   commitTransaction(): Promise<unknown>;
-  abortTransaction(): Promise<unknown>;
+  abortTransaction(...options: unknown[]): Promise<unknown>;
   endSession(): Promise<unknown>;
 }
 
@@ -108,6 +108,7 @@ export function hasCode(error: unknown, ...codes: readonly number[]): boolean {
 }
 
 export const namespaceExists = 48;
+export const noSuchTransaction = 251;
 export const duplicateKey = 11_000;
 
 /** Returns a rejection handler that rethrows every error with another code. */

@@ -91,6 +91,15 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
       });
   }
 
+  override getImplicitTransactionWarning(): string | undefined {
+    return this.mongo.getImplicitSessionWarning?.();
+  }
+
+  /** False for an error with which `transaction()` has rejected, since that has retried already. */
+  override isConflict(error: unknown): boolean {
+    return this.transactions.isConflict(error);
+  }
+
   override transactionLimit(): Promise<TransactionLimit | undefined> {
     return this.transactions.readLimit();
   }

@@ -1,12 +1,15 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { isUnfinished, waitForHandler } from '../../core/errors/delivery.js';
+import { isUnfinished } from '../../core/errors/delivery.js';
 import { errorText } from '../../core/errors/describe.js';
-import { EarlyCommitError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
+import { EarlyCommitError, isTransactionError, TransactionTimeoutError } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/store/event-store.js';
+import { runTransaction } from '../../core/store/run-transaction.js';
 import type { StanMongo } from './adapters.js';
-import { duplicateKey, hasCode, hasLabel, isUnreachable, readAs, unauthorized } from './driver.js';
+import { duplicateKey, hasCode, hasLabel, isUnreachable, noSuchTransaction, readAs } from './driver.js';
 import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';
+import { OpenTransaction } from './open-transaction.js';
+import type { StoredRecord } from './open-transaction.js';
 
 /**
  * Runs the store's transactions. MongoDB fails a transaction on a write conflict instead of making it wait, so this
@@ -15,6 +18,8 @@ import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';
 export class Transactions<Session> {
   private readonly open = new Map<Session, OpenTransaction>();
   private readonly givenUp = new WeakSet<MongoSession>();
+  /** The errors with which `run()` has rejected. */
+  private readonly finalErrors = new WeakSet<object>();
   /** The prefix of the marks of this store's transactions. */
   private readonly name = randomUUID();
   private count = 0;
@@ -36,12 +41,20 @@ export class Transactions<Session> {
       try {
         return await this.runOnce(work, giveUpAtMs);
       } catch (error) {
-        if (performance.now() >= giveUpAtMs || !(await this.canRetry(error, election))) throw error;
+        if (performance.now() >= giveUpAtMs || !(await this.canRetry(error, election))) {
+          if (isTransient(error)) this.finalErrors.add(error as object);
+          throw error;
+        }
       }
       await this.endAbandoned();
       // Jitter keeps conflicting transactions from restarting together.
       await pause(pauseMs * (0.5 + Math.random()));
     }
+  }
+
+  /** Whether `run()` would retry after this error of its work. False once it has given up. */
+  isConflict(error: unknown): boolean {
+    return isTransient(error) && !this.finalErrors.has(error as object);
   }
 
   /**
@@ -105,9 +118,9 @@ export class Transactions<Session> {
         `${lifetimeLimit} (60 s by default) or longer`;
       if (hasCode(error, apiStrictError))
         return `the client sets serverApi.strict, which forbids $currentOp and killSessions, ${consequence}. Nor can it read that limit to warn about slow handlers. Set strict: false`;
-      return hasCode(error, unauthorized, atlasError)
-        ? `the server does not allow $currentOp (${errorText(error)}), ${consequence}`
-        : undefined;
+      return isUnreachable(error)
+        ? undefined
+        : `the server does not allow $currentOp (${errorText(error)}), ${consequence}`;
     }
   }
 
@@ -115,39 +128,35 @@ export class Transactions<Session> {
     const { client } = await this.mongo.connect();
     const admin = client.db('admin') as MongoDatabase;
     // A session id must stay a BSON UUID; `killSessions` rejects a plain buffer.
-    return admin.aggregate(operationsOfClients, { ...readAs, promoteBuffers: false }).toArray();
+    // `$currentOp` rejects any other read concern, which the client's URL may set.
+    const options = { ...readAs, promoteBuffers: false, readConcern: { level: 'local' } };
+    return admin.aggregate(operationsOfClients, options).toArray();
   }
 
   private async canRetry(error: unknown, election: string): Promise<boolean> {
-    if (error instanceof EarlyCommitError) return false;
-    if (!isUnreachable(error) && !hasLabel(error, 'TransientTransactionError')) return false;
+    if (isTransactionError(error) || isUnfinished(error)) return false;
+    if (!isUnreachable(error) && !isTransient(error)) return false;
     // Retry a lost transaction only after a failover. Otherwise the handler caused it, and would do so again.
     return !hasCode(error, noSuchTransaction) || (await this.readElection().catch(() => '')) !== election;
   }
 
   private async runOnce<T>(work: (session: Session) => Promise<T>, giveUpAtMs: number): Promise<T> {
     const { client } = await this.mongo.connect();
-    const session = client.startSession();
     this.count += 1;
-    const transaction = new OpenTransaction(session as MongoSession, `${this.name}/${this.count}`);
-    this.open.set(session, transaction);
+    const transaction = new OpenTransaction(
+      `${this.name}/${this.count}`,
+      client.db('admin') as MongoDatabase,
+      giveUpAtMs,
+    );
     const begunAtMs = performance.now();
-    let failure: unknown;
     try {
-      const result = await this.runWork(transaction, session, work);
-      await transaction.commit(giveUpAtMs);
-      return result;
+      return await runTransaction<Session, T>(
+        (steps) => this.mongo.withSession?.(steps) ?? steps(client.startSession()),
+        (session) => this.runWork(transaction, session, work),
+        transaction,
+      );
     } catch (error) {
-      failure = error;
       throw (await this.detectTimeout(error, performance.now() - begunAtMs)) ?? error;
-    } finally {
-      this.open.delete(session);
-      if (isUnfinished(failure)) this.givenUp.add(session as MongoSession);
-      const ended = isUnfinished(failure)
-        ? transaction.abandon(client.db('admin') as MongoDatabase, waitForHandler(failure))
-        : transaction.end();
-      // A rollback would block until the server is back.
-      if (!isUnreachable(failure)) await ended;
     }
   }
 
@@ -164,10 +173,15 @@ export class Transactions<Session> {
     session: Session,
     work: (session: Session) => Promise<T>,
   ): Promise<T> {
+    transaction.begin(session as MongoSession);
+    this.open.set(session, transaction);
     try {
       return await this.mongo.run(session, async () => work(session));
     } catch (error) {
+      if (isUnfinished(error)) this.givenUp.add(session as MongoSession);
       throw (await transaction.undo()) ? new EarlyCommitError({ cause: error }) : error;
+    } finally {
+      this.open.delete(session);
     }
   }
 
@@ -196,113 +210,17 @@ export class Transactions<Session> {
   }
 }
 
-/** A write that has to be undone if the handler commits the transaction itself and then fails. */
-export interface StoredRecord {
-  /** Whether the write is visible outside the transaction. */
-  readonly isStored: () => Promise<boolean>;
-  readonly undo: () => Promise<unknown>;
+function isTransient(error: unknown): boolean {
+  return hasLabel(error, 'TransientTransactionError');
 }
-
-class OpenTransaction {
-  readonly records: StoredRecord[] = [];
-  /** The driver's transaction object. */
-  private begun: unknown;
-
-  constructor(
-    private readonly session: MongoSession,
-    readonly mark: string,
-  ) {
-    this.begin();
-  }
-
-  get isFresh(): boolean {
-    return this.records.length === 0;
-  }
-
-  async restart(): Promise<void> {
-    await this.session.abortTransaction();
-    this.begin();
-  }
-
-  async commit(giveUpAtMs: number): Promise<void> {
-    if (this.wasEndedByWork()) {
-      if (this.isFresh || (await this.areStored())) return;
-      throw new Error('the handler has rolled back the transaction of the event store; throw an error instead');
-    }
-    for (;;) {
-      try {
-        await this.session.commitTransaction();
-        return;
-      } catch (error) {
-        // Retrying a commit is safe, because the server deduplicates it.
-        const isUnknown = isUnreachable(error) || hasLabel(error, 'UnknownTransactionCommitResult');
-        if (isUnknown && performance.now() < giveUpAtMs) continue;
-        throw hasCode(error, noSuchTransaction) ? new Error(endedByServer, { cause: error }) : error;
-      }
-    }
-  }
-
-  /** Undoes the records if the handler has committed them itself, and resolves with true in that case. */
-  async undo(): Promise<boolean> {
-    if (!this.wasEndedByWork() || !(await this.areStored())) return false;
-    for (const { undo: takeBack } of this.records.reverse()) await takeBack();
-    return true;
-  }
-
-  /** Rolls back the transaction if it is still open. Never rejects. */
-  async end(): Promise<void> {
-    await this.session.endSession().catch(() => undefined);
-  }
-
-  /**
-   * Rolls back on the server only, so that the writes of a handler that is still running fail there. If the session
-   * ended, mongoose would detach it from the handler's documents, and `save()` would commit. Never rejects.
-   */
-  async abandon(admin: MongoDatabase, handlerEnded: Promise<void>): Promise<void> {
-    const { session } = this;
-    // Behind a load balancer, only ending the session returns its connection to the pool.
-    if (!session.inTransaction() || session.loadBalanced === true) return this.end();
-    // The abort alone would wait for an operation that is running.
-    await admin.command({ killSessions: [session.id] }, { readPreference: 'primary' }).catch(() => undefined);
-    await admin.command({ abortTransaction: 1 }, { session, readPreference: 'primary' }).catch(() => undefined);
-    void handlerEnded.then(() => this.end());
-  }
-
-  private begin(): void {
-    this.session.startTransaction(transactionOptions);
-    this.begun = this.session.transaction;
-  }
-
-  /** The handler may also have started a new transaction on the session. */
-  private wasEndedByWork(): boolean {
-    return !this.session.inTransaction() || this.session.transaction !== this.begun;
-  }
-
-  private async areStored(): Promise<boolean> {
-    return (await this.records.at(-1)?.isStored()) ?? false;
-  }
-}
-
-const transactionOptions = {
-  readConcern: { level: 'snapshot' },
-  writeConcern: { w: 'majority' },
-  readPreference: 'primary',
-};
 
 /** The backoff between retries of a transaction. Unit: milliseconds. */
 const [minPauseMs, maxPauseMs] = [4, 400];
-
-const endedByServer =
-  'MongoDB has ended the transaction: the handler caught an error of the database and continued, or it ran longer than ' +
-  'transactionLifetimeLimitSeconds (60)';
 
 const lifetimeLimit = 'transactionLifetimeLimitSeconds';
 
 const writeConflict = 112;
 const apiStrictError = 323;
-/** Atlas rejects commands that its tier does not support with this code. */
-const atlasError = 8_000;
-const noSuchTransaction = 251;
 
 /** The minimum interval between two checks for abandoned transactions. */
 const cleanupIntervalMs = 1_000;

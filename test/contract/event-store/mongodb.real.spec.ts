@@ -1,11 +1,11 @@
 import type { Type } from '@nestjs/common';
 import { Controller, Logger } from '@nestjs/common';
-import { Payload } from '@nestjs/microservices';
+import { Ctx, Payload } from '@nestjs/microservices';
 import { MongoClient } from 'mongodb';
 import type { ClientSession } from 'mongodb';
 import mongoose from 'mongoose';
 import type { StanEventStore } from 'nestjs-stan';
-import { StanEventPattern, StanParked, UnfinishedHandlerError, durableQueue } from 'nestjs-stan';
+import { StanEventPattern, StanParked, StanTransaction, UnfinishedHandlerError, durableQueue } from 'nestjs-stan';
 import { MongoEventStore, fromMongo, fromMongoose } from 'nestjs-stan/mongodb';
 import type { MongoEventStoreOptions, StanMongo } from 'nestjs-stan/mongodb';
 import { eventStoreContract, outboxContract } from 'nestjs-stan/testing';
@@ -209,7 +209,9 @@ describeWithMongo('MongoEventStore', () => {
       effects.updateOne({ _id: 'counter' }, { $inc: { events: 1 } }, { session });
     await store.transaction(async (session) => {
       await write(session);
-      await expect(store.transaction(write)).rejects.toMatchObject({ code: 112 });
+      const error: unknown = await store.transaction(write).catch((thrown: unknown) => thrown);
+      // Otherwise the transport would repeat it for another `lockWaitMs`.
+      expect([error, store.isConflict(error)]).toMatchObject([{ code: 112 }, false]);
     });
   });
 
@@ -259,6 +261,21 @@ describeWithMongo('MongoEventStore', () => {
     expect([isFirst, runs]).toEqual([true, 2]);
   }, 180_000);
 
+  it("waits for a server that is down for longer than mongoose's bufferTimeoutMS", async () => {
+    const proxy = await startTcpProxy(() => mongo.server.port);
+    const url = `mongodb://127.0.0.1:${proxy.port}/${mongo.database()}?directConnection=true&heartbeatFrequencyMS=500`;
+    const connection = await new mongoose.Mongoose({ bufferTimeoutMS: 50 }).createConnection(url).asPromise();
+    cleanUpAfterTest(() => connection.close());
+    const store = await storeOn(fromMongoose(connection));
+    proxy.refuse();
+    proxy.cut();
+    await eventually(() => connection.readyState === mongoose.ConnectionStates.disconnected);
+    const recorded = store.transaction((session) => store.recordInbox(session, 'orders', 'e1', 0));
+    await quietFor(200);
+    proxy.restore();
+    expect(await recorded).toBe(true);
+  });
+
   it('sweeps the outbox on a server that is too slow for the write timeout', async () => {
     const server = await MongoServer.start({ args: ['--setParameter', 'enableTestCommands=1'] });
     cleanUpAfterTest(() => server.close());
@@ -283,8 +300,9 @@ describeWithMongo('MongoEventStore', () => {
     for (const { run } of sweeps) await run();
   });
 
-  it('aborts transactions that a dead process left open', async () => {
-    const { name, store } = await createFixture();
+  it("aborts transactions that a dead process left open, whatever the client's read concern", async () => {
+    const name = mongo.database();
+    const store = await storeOn(fromMongo(await connect({ readConcernLevel: 'majority' }), name));
     const proxy = await startTcpProxy(() => mongo.server.port);
     const dying = await connect({ directConnection: true }, `mongodb://127.0.0.1:${proxy.port}/`);
     const member = new MongoEventStore(fromMongo(dying, name), { lockWaitMs: 0 });
@@ -333,13 +351,15 @@ describeWithMongo('MongoEventStore', () => {
     await expect(run((session) => session.commitTransaction())).rejects.toMatchObject(early);
   });
 
-  it('rejects, and does not record the event, if a handler rolls back the transaction itself', async () => {
-    const { store } = await createFixture();
-    const outcome = store.transaction(async (session) => {
+  it('commits the second transaction of a handler that has committed the first itself', async () => {
+    const { store, effects } = await createFixture();
+    await store.transaction(async (session) => {
       await store.recordInbox(session, 'orders', 'e1', 0);
-      await session.abortTransaction();
+      await session.commitTransaction();
+      session.startTransaction();
+      await effects.insertOne({ _id: 'a' }, { session });
     });
-    await expect(outcome).rejects.toThrow(/rolled back/);
+    expect(await effects.countDocuments()).toBe(1);
   });
 
   it('releases the locks of a handler whose run was given up, and rejects its later writes', async () => {
@@ -447,6 +467,35 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   contract('the handlers of a service with mongoose', (t) => {
+    it.each([false, true])(
+      'are named at the start if they cannot get the session (transactionAsyncLocalStorage: %s)',
+      async (transactionAsyncLocalStorage) => {
+        const own = new mongoose.Mongoose({ transactionAsyncLocalStorage });
+        const connection = await own.createConnection(`${mongo.server.url}${mongo.database()}`).asPromise();
+        cleanUpAfterTest(() => connection.close());
+        const inbox = { id: 'header' } as const;
+        @Controller()
+        class Payments {
+          @StanEventPattern(fresh('a'), { inbox })
+          payloadOnly(@Payload() _event: unknown) {}
+          @StanEventPattern(fresh('b'), { inbox })
+          undecorated(_event: unknown) {}
+          @StanEventPattern(fresh('c'), { inbox })
+          withSession(@Payload() _event: unknown, @StanTransaction() _session: unknown) {}
+          @StanEventPattern(fresh('d'), { inbox })
+          withContext(@Ctx() _context: unknown) {}
+          @StanEventPattern(fresh('e'))
+          withoutInbox(@Payload() _event: unknown) {}
+        }
+        const store = new MongoEventStore(fromMongoose(connection));
+        const { log } = await t.app({ controllers: [Payments], server: { store, subscription: durableQueue('shop') } });
+        const warning = /Payments.payloadOnly and 1 more take neither .*transactionAsyncLocalStorage/;
+        expect(log.filter(({ level }) => level === 'warn').map(({ text }) => text)).toEqual(
+          transactionAsyncLocalStorage ? [] : [expect.stringMatching(warning)],
+        );
+      },
+    );
+
     it("write in their event's transaction without being passed a session, and find --database finds the event", async () => {
       const own = new mongoose.Mongoose();
       own.set('transactionAsyncLocalStorage', true);

@@ -1,6 +1,10 @@
 import { describe, expect, it } from 'vitest';
 
-import { EventStoreError, TransactionTimeoutError } from '../../../../lib/core/errors/stores-and-tools.js';
+import {
+  EarlyCommitError,
+  EventStoreError,
+  TransactionTimeoutError,
+} from '../../../../lib/core/errors/stores-and-tools.js';
 import { inTransaction } from '../../../../lib/core/exactly-once/gated-handler.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
@@ -53,6 +57,30 @@ describe('an event store transaction', () => {
       else await expect(outcome).rejects.toMatchObject({ code: 'STAN_EVENT_STORE_FAILED', cause: conflict });
       expect(runs).toBe(6);
     }
+  });
+
+  it("rejects with a filter's error if the conflict that it replaces does not end", async () => {
+    const delivery = { replacedErrors: [] as unknown[] };
+    const handler = async () => {
+      delivery.replacedErrors.push(new Conflict());
+      throw new RangeError('from the filter');
+    };
+    const clock = { after: (_ms, callback) => (callback(), () => undefined) };
+    const outcome = inTransaction(store, 'count an event', (_tx, run) => run(handler, delivery), clock);
+    await expect(outcome).rejects.toThrow(RangeError);
+    expect(delivery.replacedErrors).toHaveLength(6);
+  });
+
+  it('is not repeated after a conflict if the handler has committed by itself', async () => {
+    const committing = new ConflictingStore();
+    let runs = 0;
+    committing.transaction = (work) =>
+      work(undefined).catch((cause: unknown) => Promise.reject(new EarlyCommitError({ cause })));
+    const handler = () => ((runs += 1), Promise.reject(new Conflict()));
+    await expect(inTransaction(committing, 'count an event', (_tx, run) => run(handler))).rejects.toThrow(
+      EarlyCommitError,
+    );
+    expect(runs).toBe(1);
   });
 
   it("rejects with the handler's error unchanged, and is not retried", async () => {

@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events';
 import { afterEach, describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
@@ -105,12 +106,12 @@ class Orders {
     afterEachTest.push(this.counting);
   }
 
-  handle(key: string, version: number): Promise<'skipped' | undefined> {
+  handle(key: string, version: number, signal = new AbortController().signal): Promise<'skipped' | undefined> {
     const data = [key, version] as const;
     const delivery: HandlerDelivery = {
       message: this.createMessage(data, 0),
       source: { kind: 'delivered' },
-      signal: new AbortController().signal,
+      signal,
       ack: () => void this.acked.push(data.join('.')),
       isSettled: () => false,
     };
@@ -645,4 +646,10 @@ describe('the sweeper', () => {
     await orders.counting.stop();
     expect(orders.clock.pendingCount()).toBe(0);
   });
+});
+
+it('a run leaves no listener on its signal, which the repeats after conflicts share', async () => {
+  const { signal } = new AbortController();
+  await new Orders().handle('a', 0, signal);
+  expect(getEventListeners(signal, 'abort')).toEqual([]);
 });

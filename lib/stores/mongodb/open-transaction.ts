@@ -1,0 +1,141 @@
+import { isUnfinished, waitForHandler } from '../../core/errors/delivery.js';
+import type { UnfinishedHandlerError } from '../../core/errors/delivery.js';
+import { TransactionRolledBackError } from '../../core/errors/stores-and-tools.js';
+import type { TransactionGuard } from '../../core/store/run-transaction.js';
+import { hasCode, hasLabel, isUnreachable, noSuchTransaction } from './driver.js';
+import type { MongoDatabase, MongoSession } from './driver.js';
+
+/** One attempt at a transaction of the store. It commits or rolls back, and ends the session, whoever has started that. */
+export class OpenTransaction implements TransactionGuard<unknown> {
+  readonly records: StoredRecord[] = [];
+  /** The driver's transaction object. */
+  private begun: unknown;
+  private isRolledBackByWork = false;
+  private session!: MongoSession;
+
+  constructor(
+    /** The unique value with which it tags the records that it writes. */
+    readonly mark: string,
+    private readonly admin: MongoDatabase,
+    /** When to stop retrying a commit whose result is unknown. Unit: milliseconds of `performance.now()`. */
+    private readonly giveUpAtMs: number,
+  ) {}
+
+  get isFresh(): boolean {
+    return this.records.length === 0;
+  }
+
+  begin(session: MongoSession): void {
+    this.session = session;
+    session.startTransaction(transactionOptions);
+    this.begun = session.transaction;
+    const abort = session.abortTransaction.bind(session);
+    // After its own rollback, a handler's writes would autocommit. They go to a transaction that is never committed instead.
+    session.abortTransaction = async (...args) => {
+      this.isRolledBackByWork ||= !this.wasEndedByWork();
+      await abort(...args);
+      if (this.isRolledBackByWork && Object.hasOwn(session, 'abortTransaction'))
+        session.startTransaction(transactionOptions);
+    };
+  }
+
+  async restart(): Promise<void> {
+    this.stopWatching();
+    await this.session.abortTransaction();
+    this.begin(this.session);
+  }
+
+  async finish(): Promise<void> {
+    const isIntact = !this.wasEndedByWork() || this.isFresh || (await this.areStored());
+    if (this.isRolledBackByWork || !isIntact) throw new TransactionRolledBackError();
+    // After a commit of its own, the work may have started another transaction.
+    if (this.session.inTransaction()) await this.commit();
+    await this.end();
+  }
+
+  async revoke(_session: unknown, error: unknown): Promise<void> {
+    const ended = isUnfinished(error) ? this.abandon() : this.end();
+    // A rollback would block until the server is back.
+    if (!isUnreachable(error)) await ended;
+  }
+
+  async whenSafeToEnd(error: UnfinishedHandlerError): Promise<void> {
+    await waitForHandler(error);
+    await this.end();
+  }
+
+  /** `finish()` has committed. */
+  isCommitted(): boolean {
+    return true;
+  }
+
+  /** Undoes the records if the handler has committed them itself, and resolves with true in that case. */
+  async undo(): Promise<boolean> {
+    if (this.isRolledBackByWork || !this.wasEndedByWork() || !(await this.areStored())) return false;
+    for (const { undo: takeBack } of this.records.reverse()) await takeBack();
+    return true;
+  }
+
+  private async commit(): Promise<void> {
+    for (;;) {
+      try {
+        await this.session.commitTransaction();
+        return;
+      } catch (error) {
+        // Retrying a commit is safe, because the server deduplicates it.
+        const isUnknown = isUnreachable(error) || hasLabel(error, 'UnknownTransactionCommitResult');
+        if (isUnknown && performance.now() < this.giveUpAtMs) continue;
+        throw hasCode(error, noSuchTransaction) ? new Error(endedByServer, { cause: error }) : error;
+      }
+    }
+  }
+
+  /** Rolls back the transaction if it is still open. The driver refuses an ended session. Never rejects. */
+  private async end(): Promise<void> {
+    this.stopWatching();
+    await this.session.endSession().catch(() => undefined);
+  }
+
+  /**
+   * Rolls back on the server only, so that the writes of a handler that is still running fail there. If the session
+   * ended, mongoose would detach it from the handler's documents, and `save()` would commit. Never rejects.
+   */
+  private async abandon(): Promise<void> {
+    const { session, admin } = this;
+    // Behind a load balancer, only ending the session returns its connection to the pool.
+    if (!session.inTransaction() || session.loadBalanced === true) return this.end();
+    // The abort alone would wait for an operation that is running.
+    await admin.command({ killSessions: [session.id] }, { readPreference: 'primary' }).catch(() => undefined);
+    await admin.command({ abortTransaction: 1 }, { session, readPreference: 'primary' }).catch(() => undefined);
+  }
+
+  private stopWatching(): void {
+    Reflect.deleteProperty(this.session, 'abortTransaction');
+  }
+
+  /** The handler may also have started a new transaction on the session. */
+  private wasEndedByWork(): boolean {
+    return !this.session.inTransaction() || this.session.transaction !== this.begun;
+  }
+
+  private async areStored(): Promise<boolean> {
+    return (await this.records.at(-1)?.isStored()) ?? false;
+  }
+}
+
+/** A write that has to be undone if the handler commits the transaction itself and then fails. */
+export interface StoredRecord {
+  /** Whether the write is visible outside the transaction. */
+  readonly isStored: () => Promise<boolean>;
+  readonly undo: () => Promise<unknown>;
+}
+
+const transactionOptions = {
+  readConcern: { level: 'snapshot' },
+  writeConcern: { w: 'majority' },
+  readPreference: 'primary',
+};
+
+const endedByServer =
+  'MongoDB has ended the transaction: the handler caught an error of the database and continued, or it ran longer than ' +
+  'transactionLifetimeLimitSeconds (60)';
