@@ -50,20 +50,6 @@ describe('inbox with pg', () => {
     expect(rows).toEqual([{ transaction_isolation: 'read committed' }]);
   });
 
-  it('rolls the record back if the handler fails', async () => {
-    const { handle, readIds } = await createInbox();
-    await expect(handle('a', fail)).rejects.toBe(failure);
-    expect(await readIds()).toEqual([]);
-  });
-
-  it('removes the record if the handler commits by itself and then fails', async () => {
-    const { handle, readIds } = await createInbox();
-    await expect(handle('a', (tx) => tx.query('COMMIT').then(fail))).rejects.toMatchObject({
-      code: 'STAN_EARLY_COMMIT',
-    });
-    expect(await readIds()).toEqual([]);
-  });
-
   it('reports a rejected record without its id, and handles the next event on the same connection', async () => {
     const { handle, schema, readIds } = await createInbox();
     await postgres.pool.query(`ALTER TABLE ${schema}.inbox ADD CHECK (message_id <> 'card-4711')`);

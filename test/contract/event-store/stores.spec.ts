@@ -123,14 +123,6 @@ for (const [name, adapter] of Object.entries(adapters)) {
       await checkSharedInbox(async (retentionMs) => new PostgresEventStore(sql, { schema, retentionMs }));
     });
 
-    it('rejects and commits nothing if the callback has swallowed the error of a failed statement', async () => {
-      const sql = await adapter();
-      const swallowing = sql.transaction(async (tx) => {
-        await sql.query(tx, 'SELECT nothing FROM nowhere', []).catch(() => undefined);
-      });
-      await expect(swallowing).rejects.toThrow();
-    });
-
     it('removes its records if a handler commits the transaction itself and then fails', async () => {
       const [one, sql] = [await store(), await adapter()];
       const own = new PostgresEventStore(sql, { schema });
@@ -248,24 +240,20 @@ for (const [name, adapter] of Object.entries(adapters)) {
       expect(await sql.transaction((tx) => sql.query(tx, 'SELECT 1 AS one', []))).toHaveLength(1);
     });
 
-    for (const [end, failure] of Object.entries({
-      'its run was given up': new UnfinishedHandlerError('ticket:updated', 1, 1_000),
-      'it has failed': new Error('the card was refused'),
-    })) {
-      it(`discards what a handler writes after ${end}`, async () => {
-        const { sql, insert, texts } = await createTable(adapter);
-        let transaction: unknown;
-        const run = sql.transaction(async (tx) => {
-          transaction = tx;
-          await insert(tx, 'before');
-          throw failure;
-        });
-        await expect(run).rejects.toBe(failure);
-        await expect(insert(transaction, 'after')).rejects.toThrow();
-        expect(await texts()).toEqual([]);
-        expect(await sql.transaction((tx) => sql.query(tx, 'SELECT 1 AS one', []))).toHaveLength(1);
+    it('discards what a handler writes after its run was given up', async () => {
+      const { sql, insert, texts } = await createTable(adapter);
+      const failure = new UnfinishedHandlerError('ticket:updated', 1, 1_000);
+      let transaction: unknown;
+      const run = sql.transaction(async (tx) => {
+        transaction = tx;
+        await insert(tx, 'before');
+        throw failure;
       });
-    }
+      await expect(run).rejects.toBe(failure);
+      await expect(insert(transaction, 'after')).rejects.toThrow();
+      expect(await texts()).toEqual([]);
+      expect(await sql.transaction((tx) => sql.query(tx, 'SELECT 1 AS one', []))).toHaveLength(1);
+    });
 
     it('discards the next write of a handler whose run is given up during a statement', async () => {
       const { sql, insert, texts } = await createTable(adapter);

@@ -6,13 +6,10 @@ import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transaction
 import type { TransactionalAdapter } from '@nestjs-cls/transactional';
 import { ClsModule } from 'nestjs-cls';
 import { StanEventPattern, StanTransaction, durableQueue } from 'nestjs-stan';
-import { PostgresEventStore, fromPg, fromPrisma, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
+import { PostgresEventStore, fromPg, fromPrisma, fromTransactionHost } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';
 import type pg from 'pg';
-import type { EntityManager } from 'typeorm';
-import { DataSource } from 'typeorm';
 import { expect, it } from 'vitest';
-import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import type { TicketEvent } from '../../support/versioned-service.js';
 import { ticketVersions } from '../../support/versioned-service.js';
@@ -33,16 +30,8 @@ interface PrismaLikeTx {
   $queryRawUnsafe(text: string, ...values: unknown[]): Promise<unknown>;
 }
 
-const libraries: Record<string, () => Library | Promise<Library>> = {
-  TypeORM: async () => {
-    const dataSource = new DataSource({ type: 'postgres', url: postgres.url });
-    await dataSource.initialize();
-    cleanUpAfterTest(() => dataSource.destroy());
-    return {
-      sql: () => fromTypeOrm(dataSource),
-      write: (tx, text, values) => (tx as EntityManager).query(text, values),
-    };
-  },
+/** Set-ups of an app's own. `test/stores/habits.spec.ts` has the real libraries. */
+const libraries: Record<string, () => Library> = {
   'the shape of Prisma': () => ({
     sql: () =>
       fromPrisma<PrismaLikeTx>({
@@ -70,7 +59,7 @@ const libraries: Record<string, () => Library | Promise<Library>> = {
 contract('the transaction of a handler', (t) => {
   for (const [name, make] of Object.entries(libraries)) {
     it(`is rolled back completely when the handler fails after its writes, with ${name}`, async () => {
-      const library = await make();
+      const library = make();
       const [schema, subject, service] = [postgres.schema(), fresh('ticket'), fresh('orders')];
       let runs = 0;
       const [fail, failures] = [new Error('fails after its writes'), [] as unknown[]];

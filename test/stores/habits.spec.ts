@@ -1,0 +1,159 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { UseFilters, UseInterceptors } from '@nestjs/common';
+import { RpcException } from '@nestjs/microservices';
+import { StanBatch, durableQueue } from 'nestjs-stan';
+import type { StanContext } from 'nestjs-stan';
+import { catchError, EMPTY, throwError } from 'rxjs';
+import { describe, expect, it } from 'vitest';
+import { contract, listenerFor } from '../support/contract.js';
+import type { Contract } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
+import { listMongoDatabases, listPostgresDatabases } from '../support/habits/databases.js';
+import type { Database } from '../support/habits/databases.js';
+import { habits, HandlerFailure } from '../support/habits/habits.js';
+import type { Habit } from '../support/habits/habits.js';
+import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { isGate } from '../support/scope.js';
+import { latch } from '../support/wait.js';
+
+/*
+ * Every habit on every adapter, in each kind of transaction. A cell is
+ * - `exact`: the rows are right, if need be after a retry;
+ * - `loud`: they are wrong, and an error that the handler did not throw itself says so;
+ * - `silent`: neither. That is allowed only with a pitfall in the guide.
+ *
+ * `PRINT_HABITS=1` prints each cell.
+ */
+
+type Mode = 'inbox' | 'version' | 'batch' | 'transaction';
+const modes: Mode[] = isGate ? ['inbox', 'transaction'] : ['inbox', 'version', 'batch', 'transaction'];
+
+/** The cells that need not be exact. Either they are loud, or the guide has this sentence. */
+const exceptions: [habit: keyof typeof habits, adapters: RegExp, outcome: 'loud' | RegExp, mode?: Mode][] = [
+  ['forgotten await', /mongo/, 'loud'],
+  ['forgotten await that fails', /Prisma without pool/, /Await every statement/, 'transaction'],
+  ['own rollback, write', /MikroORM|Prisma without pool/, 'loud'],
+  ['own rollback, return', /Prisma without pool/, /Leave commit and rollback to the store/, 'transaction'],
+  ['own rollback, write', /Prisma without pool/, /Leave commit and rollback to the store/, 'transaction'],
+  ['own commit, return', /TypeORM/, 'loud', 'transaction'],
+  ['own commit, throw', /./, 'loud'],
+  ['own commit, throw', /./, /Leave commit and rollback to the store/, 'transaction'],
+  ['nested transaction, throw', /mongoose/, /a nested `connection.transaction\(\)` commits by itself/],
+  ['timer after a success', /^(TypeORM|Kysely|Knex|Prisma|MikroORM|mongo)/, 'loud'],
+  ['timer after a failure', /TransactionHost over TypeORM/, /`TransactionHost` sends it to another connection/],
+  ['entity loaded earlier', /MikroORM/, /Load entities in the handler/],
+  ['entity loaded earlier', /implicit/, /Load documents in the transaction/],
+  ['error that a filter swallows', /./, /filter that swallows an error commits/],
+];
+
+const guide = ['exactly-once', 'mongodb']
+  .map((page) => readFileSync(join(import.meta.dirname, `../../docs/consistency/${page}.md`), 'utf8'))
+  .join('\n')
+  .replace(/\s+/g, ' ');
+
+contract('the habits of handlers', (t) => {
+  describe('on Postgres', () => declareTests(t, listPostgresDatabases(usePostgres())));
+  describeWithMongo('on MongoDB', () => declareTests(t, listMongoDatabases(useMongo())));
+});
+
+function declareTests(t: Contract, databases: Record<string, () => Promise<Database>>): void {
+  for (const [adapter, open] of Object.entries(databases)) {
+    it(`are exact, loud or a documented pitfall with ${adapter}`, async () => {
+      const db = await open();
+      const handle = await startService(t, db);
+      const unexpected: string[] = [];
+      for (const [name, habit] of Object.entries<Habit>(habits)) {
+        for (const mode of modes) {
+          if (habit.usesEntity && db.loadEntity === undefined) continue;
+          // Nest's enhancers surround neither a batch's write nor the callback of `transaction()`.
+          if (habit.enhancer && (mode === 'batch' || mode === 'transaction')) continue;
+          const { outcome, details } = await runCell(db, habit, (cell) => handle(mode, cell));
+          if (process.env['PRINT_HABITS'])
+            process.stdout.write(`${['cell', name, adapter, mode, outcome, details].join('|')}\n`);
+          const allowed = exceptions.findLast(
+            (row) => row[0] === name && row[1].test(adapter) && (row[3] ?? mode) === mode,
+          )?.[2];
+          if (allowed instanceof RegExp) expect(allowed.test(guide), `the guide says ${allowed}`).toBe(true);
+          else if (outcome !== 'exact' && outcome !== allowed) unexpected.push(`${name}, ${mode}: ${details}`);
+        }
+      }
+      expect(unexpected).toEqual([]);
+    });
+  }
+}
+
+/** One event. */
+interface Cell {
+  readonly habit: Habit;
+  readonly work: (tx: unknown) => Promise<unknown>;
+  /** The reported failures. */
+  readonly errors: unknown[];
+}
+
+async function runCell(db: Database, habit: Habit, handle: (cell: Cell) => Promise<void>) {
+  const save = habit.usesEntity ? await db.loadEntity!('b') : (tx: unknown) => db.write(tx, 'b');
+  const [errors, forgotten, ended] = [[] as unknown[], [] as Promise<unknown>[], latch()];
+  const forget = (work: Promise<unknown>) => void forgotten.push(work.catch((error: unknown) => errors.push(error)));
+  let runs = 0;
+  const work = async (tx: unknown) => {
+    const isFirst = (runs += 1) === 1;
+    await db.write(tx, 'a');
+    return isFirst ? habit.run({ db, tx, forget, ended: ended.promise, writeB: () => save(tx) }) : save(tx);
+  };
+  await handle({ habit, work, errors });
+  ended.open();
+  await Promise.all(forgotten);
+  const rows = (await db.take()).join();
+  const details = `rows ${rows} after ${runs} runs, errors: ${errors.join('; ').replace(/\s+/g, ' ')}`;
+  // A conflict must not use up an attempt.
+  if (rows === 'a,b') return { outcome: habit.enhancer && errors.length > 0 ? 'counted' : 'exact', details };
+  return { outcome: errors.some((error) => !(error instanceof HandlerFailure)) ? 'loud' : 'silent', details };
+}
+
+/** Resolves with a function that handles one event at a time, with one retry. */
+async function startService(t: Contract, { store }: Database) {
+  let current: Cell;
+  let onDone: () => void;
+  const batch = new StanBatch((_items, tx) => current.work(tx), { inbox: { id: 'header' } });
+  const replace = (error: Error) => throwError(() => new RpcException(error.message));
+  const filter = {
+    catch: (error: Error) => {
+      if (current.habit.enhancer === 'swallowingFilter') return EMPTY;
+      return current.habit.enhancer === 'replacingFilter' ? replace(error) : throwError(() => error);
+    },
+  };
+  const interceptor = {
+    intercept: (_context, next) =>
+      current.habit.enhancer === 'replacingInterceptor' ? next.handle().pipe(catchError(replace)) : next.handle(),
+  };
+  const enhancers = [UseFilters(filter), UseInterceptors(interceptor)];
+  const inTransaction = (_data: never, context: StanContext) => current.work(context.getTransaction());
+  const version = { stream: 'cell', key: ({ id }) => id, version: () => 0 };
+  const prefix = fresh('habit');
+  const { server } = await t.app({
+    controllers: [
+      listenerFor(`${prefix}.inbox`, { inbox: { id: 'header' } }, inTransaction, enhancers),
+      listenerFor(`${prefix}.version`, { version }, inTransaction, enhancers),
+      listenerFor(`${prefix}.batch`, {}, (data, context) => batch.add(data, context)),
+    ],
+    server: { store, subscription: { ...durableQueue(prefix), retry: { attempts: 2, delayMs: 0 } } },
+  });
+  server.on('handled', () => onDone());
+  server.on('deliverySkipped', () => onDone());
+  server.on('handlerError', ({ error }) => current.errors.push(error));
+  const client = await t.client();
+  return async (mode: Mode, cell: Cell): Promise<void> => {
+    current = cell;
+    if (mode === 'transaction') {
+      const run = () => store.transaction(cell.work);
+      await run().catch((error: unknown) => (cell.errors.push(error), run()));
+      return;
+    }
+    const [done, id] = [latch(), fresh('cell')];
+    onDone = () => done.open();
+    await client.emitAsync(`${prefix}.${mode}`, { id }, { id });
+    await done.wait();
+  };
+}
