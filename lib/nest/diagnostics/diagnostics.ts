@@ -6,6 +6,7 @@ import type { ResolvedServerOptions } from '../../core/options/server-and-client
 import { describeProblem } from '../../core/reports/problems.js';
 import type { Problem } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { CheckedHandlers } from '../handlers/handlers.js';
 import { nestPatches } from '../patches/patch-table.js';
 import type { AttachedApp } from '../patches/registration.js';
@@ -76,7 +77,7 @@ export class Diagnostics {
   notStarted: Problem | undefined;
   private ignored:
     { readonly app: AttachedApp; readonly moduleCount: number; readonly problems: Problem[] } | undefined;
-  private readonly logged = new Set<string>();
+  private readonly warnings = new WarningFilter();
 
   constructor(
     private readonly options: ResolvedServerOptions,
@@ -140,8 +141,7 @@ export class Diagnostics {
   }
 
   private warnOnce(text: string): void {
-    if (!this.logged.has(text)) this.warn(text);
-    this.logged.add(text);
+    if (this.warnings.allows(text)) this.warn(text);
   }
 }
 
