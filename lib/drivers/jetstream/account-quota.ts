@@ -1,18 +1,12 @@
-import { isForbidden } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig } from './jetstream-api.js';
 
 /**
  * Whether a stream of events fits into the account's quota now, but would not once `config` is created. False if the
- * user may not read the quota. Source: nats-server 2.15.2 server/jetstream.go (checkBytesLimits).
+ * quota cannot be read. Source: nats-server 2.15.2 server/jetstream.go (checkBytesLimits).
  */
 export async function takesLastRoom(api: JetStreamApi, config: StreamConfig, eventBytes = 0): Promise<boolean> {
-  let account: Account;
-  try {
-    account = await api.request<Account>('INFO');
-  } catch (error) {
-    if (isForbidden(error)) return false;
-    throw error;
-  }
+  const account = await api.request<Account>('INFO').catch(() => undefined);
+  if (account === undefined) return false;
   const { num_replicas: replicas = 1, max_bytes: ownBytes = -1 } = config;
   const tier = account.tiers?.[`R${replicas}`];
   const { streams, reserved_storage: reservedBytes = 0, limits } = tier ?? account;

@@ -6,13 +6,7 @@ import { nsPerMs, systemClock } from '../../core/util/clock.js';
 import { takesLastRoom } from './account-quota.js';
 import { rawHeaders } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
-import {
-  configurationError,
-  getServerTimeMs,
-  isAlreadyExists,
-  JetStreamApiError,
-  unlessMissing,
-} from './jetstream-api.js';
+import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './jetstream-api.js';
 import type { ConsumerInfo, EventSelector, JetStreamApi, StoredEvent, StreamInfo } from './jetstream-api.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { maxFillRatio } from './own-stream-table.js';
@@ -144,7 +138,7 @@ export class JetStreamWaitingStream implements WaitingStream {
   }
 
   private async ensure(): Promise<void> {
-    const stream = (await this.find()) ?? (await this.create());
+    const stream = await this.findOrCreate();
     const { name, subjects = [] } = stream.config;
     this.name = name;
     this.createdAtMs ||= Date.parse(stream.created);
@@ -152,6 +146,18 @@ export class JetStreamWaitingStream implements WaitingStream {
     const isDedicated = subjects.join() === `${this.prefix}.>`;
     const { max_bytes: maxBytes = -1 } = isDedicated ? await this.own.reconcile('waiting', stream.config) : {};
     this.usage = { bytes: stream.state.bytes, maxBytes: maxBytes > 0 ? maxBytes : Infinity };
+  }
+
+  private async findOrCreate(): Promise<StreamInfo> {
+    const existing = await this.find();
+    try {
+      return existing ?? (await this.create());
+    } catch (error) {
+      // Another instance may just have created it, with other settings or in the room that was left.
+      const found = await this.find();
+      if (found === undefined) throw error;
+      return found;
+    }
   }
 
   private async create(): Promise<StreamInfo> {
@@ -163,14 +169,7 @@ export class JetStreamWaitingStream implements WaitingStream {
       const reason = "it would take the account's last room for a stream, which a published subject may need";
       throw configurationError(reason, `raise the account's limits, or ${add}`);
     }
-    try {
-      return await this.own.create(config);
-    } catch (error) {
-      // Another instance has just created it with other settings.
-      const found = isAlreadyExists(error) ? await this.find() : undefined;
-      if (found === undefined) throw error;
-      return found;
-    }
+    return this.own.create(config);
   }
 
   /** A full stream would drop its oldest records, so in a long outage no event would keep its count of failures. */
