@@ -134,6 +134,8 @@ const remainingTypes = [...exported.keys()].filter(
   (name) => name.endsWith('Options') && !listedTypes.has(name) && !unlistedTypes.test(name),
 );
 const seen = new Set();
+/** An option that `forRoot()` redeclares is listed once. */
+const headings = new Set();
 const text = [
   '# Options',
   '<!-- Written by `npm run docs:options` from the docstrings in lib/. -->',
@@ -143,7 +145,7 @@ const text = [
       ([owner, names]) => `- **${owner}**: ${names.map((name) => `[\`${name}\`](#${name.toLowerCase()})`).join(', ')}`,
     )
     .join('\n'),
-  '`StanModule.forRoot()` takes the options up to [Publishing](#publishing), and requires only `service`. An unknown or invalid option fails the start. Names that end in `Ms` are milliseconds.',
+  '`StanModule.forRoot()` takes the options up to [Publishing](#publishing), and requires only `service`. An unknown or invalid option fails the start. Numbers and booleans may be [strings](../guide/configuration.md#async-configuration-with-configmodule). Names that end in `Ms` are milliseconds.',
   ...Object.entries(serviceSections).flatMap(([heading, types]) => describeSection(heading, types, formatHeadings)),
   ...Object.entries(otherSections).flatMap(([heading, types]) => describeSection(heading, types, formatList)),
   ...describeSection('StanBroker', brokerTypes, formatNames),
@@ -171,6 +173,8 @@ function describeSection(heading, types, format) {
       if (seen.has(declaration) || isInternal(property) || (listedTypes.has(owner) && owner !== typeName)) continue;
       seen.add(declaration);
       const name = prefix + property.name;
+      if (format === formatHeadings && headings.has(name)) continue;
+      if (format === formatHeadings) headings.add(name);
       if (!byName.has(name)) byName.set(name, readOption(name, property));
     }
   }

@@ -140,23 +140,14 @@ function toUrls<Other>(value: string | Other): string[] | Other {
 }
 
 function createContext(options: StanAdminOptions): AdminContext {
-  is.assertArguments('', options, optionRules);
-  const {
-    servers,
-    driver,
-    clientId,
-    connection,
-    monitoring,
-    stores = [],
-    timeoutMs = 10_000,
-    limits = {},
-    redact,
-  } = options;
+  const settings = is.readSettings(options, optionRules);
+  const { monitoring, stores = [], timeoutMs = 10_000, limits: givenLimits = {}, redact } = settings;
+  const { servers, driver, clientId, connection } = options;
   assertKnownNames(['servers', 'driver', 'clusterId', 'clientId', 'connection', ...Object.keys(optionRules)], options, {
     owner,
   });
-  assertKnownNames(Object.keys(limitRules), limits, { owner, path: 'limits' });
-  is.assertArguments('', limits, limitRules);
+  assertKnownNames(Object.keys(limitRules), givenLimits, { owner, path: 'limits' });
+  const limits = is.readSettings(givenLimits, limitRules);
   if (redact !== undefined)
     is.assertArguments('', redact, { payload: is.required(is.callback), headers: is.required(is.callback) });
   const { timeMs = Infinity, actionEntries = Infinity, searchedEvents = Infinity } = limits;
@@ -185,6 +176,6 @@ function createContext(options: StanAdminOptions): AdminContext {
     view: new EventView(redact, payloadBytes),
     limits: { timeMs, actionEntries, searchedEvents, indexedEntries, payloadBytes },
     hasOwnClientId: clientId !== undefined,
-    mayCreateChannels: options.mayCreateChannels ?? false,
+    mayCreateChannels: settings.mayCreateChannels ?? false,
   };
 }

@@ -2,6 +2,7 @@ import type { CanActivate, DynamicModule, FactoryProvider, Type } from '@nestjs/
 import type { StanAdminOptions } from '../admin/index.js';
 import { isRedactableName } from '../admin/shared/redactor.js';
 import { InvalidOptionError } from '../core/errors/options.js';
+import { parseSetting } from '../core/options/parse-settings.js';
 import { assertKnownNames } from '../core/options/read-options.js';
 import { isObject } from '../core/options/rules.js';
 import { isHostName } from './server/access.js';
@@ -125,7 +126,7 @@ export function assertOptions(options: unknown): void {
     "{ guards } with at least one guard, { password } with a password that is not empty, or 'none'",
     (value: unknown) => isOwnAuth(value) || hasOnly(value, 'guards', isGuardList),
   ] as const;
-  assertValid(options ?? {}, { ...mountRules, ...settingsRules, auth }, ['auth'], 'StanDashboardModule.forRoot()');
+  readValid(options ?? {}, { ...mountRules, ...settingsRules, auth }, ['auth'], 'StanDashboardModule.forRoot()');
 }
 
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
@@ -136,21 +137,27 @@ export function assertAsyncOptions(options: unknown): void {
     inject: ['an array of tokens', Array.isArray],
     useFactory: ['a function', isFunction],
   };
-  assertValid(options, rules, ['useFactory'], 'StanDashboardModule.forRootAsync()');
+  readValid(options, rules, ['useFactory'], 'StanDashboardModule.forRootAsync()');
 }
 
 /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
-export function assertSettings(settings: unknown, hasGuards: boolean): void {
-  assertValid(settings, settingsRules, hasGuards ? [] : ['auth'], 'the factory of StanDashboardModule.forRootAsync()');
+export function readSettings<Settings>(settings: Settings, hasGuards: boolean): Settings {
+  return readValid(
+    settings,
+    settingsRules,
+    hasGuards ? [] : ['auth'],
+    'the factory of StanDashboardModule.forRootAsync()',
+  );
 }
 
-function assertValid(options: unknown, rules: Rules, required: readonly string[], owner: string): void {
+function readValid<Options>(options: Options, rules: Rules, required: readonly string[], owner: string): Options {
   assertKnownNames(Object.keys(rules), options, { owner });
-  for (const [name, [expected, accepts]] of Object.entries(rules)) {
-    const value: unknown = Reflect.get(options, name);
-    if ((value === undefined && !required.includes(name)) || accepts(value)) continue;
+  const entries = Object.entries(rules).map(([name, [expected, accepts]]) => {
+    const value = parseSetting(Reflect.get(options, name), accepts);
+    if ((value === undefined && !required.includes(name)) || accepts(value)) return [name, value];
     // A string in `auth` may be a password.
     const received = name === 'auth' && typeof value === 'string' ? '***' : value;
     throw new InvalidOptionError(name, expected, received, { owner });
-  }
+  });
+  return Object.fromEntries(entries) as Options;
 }

@@ -4,7 +4,7 @@ import { resolveSettings } from '../nest/module/service-options.js';
 import type { ServiceSettings } from '../nest/module/service-options.js';
 import { settingsToken } from '../nest/module/service-providers.js';
 import { DashboardHost } from './dashboard-host.js';
-import { assertAsyncOptions, assertOptions, assertSettings } from './dashboard-options.js';
+import { assertAsyncOptions, assertOptions, readSettings } from './dashboard-options.js';
 import type { StanDashboardAsyncOptions, StanDashboardOptions } from './dashboard-options.js';
 import { createController } from './dashboard.controller.js';
 
@@ -45,8 +45,7 @@ export class StanDashboardModule {
           provide: DashboardHost,
           inject: [{ token: settingsToken, optional: true }, ...inject],
           async useFactory(service: ServiceSettings | undefined, ...injected: never[]) {
-            const settings = await useFactory(...injected);
-            assertSettings(settings, guards.length > 0);
+            const settings = readSettings(await useFactory(...injected), guards.length > 0);
             // An app without `StanModule.forRoot()` gets the broker of the environment.
             const { server } = service ?? (await resolveSettings({ service: 'dashboard' }));
             return new DashboardHost(settings, server);

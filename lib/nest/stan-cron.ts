@@ -1,5 +1,6 @@
-import { InvalidOptionError } from '../core/errors/options.js';
+import { InvalidOptionError, knownOption } from '../core/errors/options.js';
 import type { CronDeclaration } from '../core/options/cron.js';
+import { parseSetting } from '../core/options/parse-settings.js';
 import { assertObjectIfSet } from '../core/options/read-options.js';
 import type { StanSubscriptionOptions } from '../core/options/subscription.js';
 import { cronKey } from './metadata/handler-metadata.js';
@@ -23,11 +24,12 @@ export function StanCron(
 ): MethodDecorator {
   const owner = '@StanCron()';
   assertObjectIfSet(options, owner);
-  const { timeZone, noOverlap = false, ...subscription } = { ...options };
+  const { timeZone, noOverlap: given = false, ...subscription } = { ...options };
   for (const [name, value] of Object.entries(subscription)) {
     const nearest = otherNames.get(name);
-    if (nearest !== undefined) throw new InvalidOptionError(name, 'a known option', value, { owner, nearest });
+    if (nearest !== undefined) throw new InvalidOptionError(name, knownOption, value, { owner, nearest });
   }
+  const noOverlap = parseSetting(given, (value) => typeof value === 'boolean');
   if (typeof noOverlap !== 'boolean') throw new InvalidOptionError('noOverlap', 'true or false', noOverlap, { owner });
   const declaration: CronDeclaration = { expression, timeZone, noOverlap, isOff: false };
   const withSchedule = { ...subscription, [cronKey]: declaration };

@@ -19,7 +19,7 @@ import type { FactKind, FactPredicate, HarnessFact } from './harness-fact.js';
 import type { HarnessApp, HarnessAppOptions, StanTestHarnessOptions, WaitForFactOptions } from './harness-options.js';
 import { harnessDefaults } from './harness-options.js';
 import { observeBroker, observeRejectedPublishes } from './observe-broker.js';
-import { startApp } from './start-app.js';
+import { getOwnDriver, startApp } from './start-app.js';
 import { watchHandlers } from './watch-handlers.js';
 import type { HandlerWatcher } from './watch-handlers.js';
 
@@ -68,7 +68,7 @@ export class StanTestHarness {
       throw new InvalidOptionError('schedules', 'true or false; put overrides in server.schedules', schedules, {
         owner: 'StanTestHarness',
       });
-    const driver = wanted?.jetstream === true ? (options.server?.driver ?? (await chooseJetStream())) : undefined;
+    const driver = wanted?.jetstream === true ? (getOwnDriver(options) ?? (await chooseJetStream())) : undefined;
     const decoder = createDecoder(options.server?.deserializer);
     const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
     const harness = new StanTestHarness(broker, options.timeoutMs ?? harnessDefaults.timeoutMs, driver, schedules);

@@ -2,6 +2,7 @@ import { NestFactory } from '@nestjs/core';
 import type { INestMicroservice } from '@nestjs/common';
 import { testEnvironment } from '../nest/module/test-environment.js';
 import type { TestEnvironment } from '../nest/module/test-environment.js';
+import { isDriverChoice } from '../core/options/connection.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import { ServerStan } from '../nest/server-stan.js';
 import type { StanOutbox } from '../nest/stan-outbox.js';
@@ -70,6 +71,11 @@ export async function startApp(
   }
 }
 
+/** The options of a service may name its driver, but in a test the option `broker` decides. */
+export function getOwnDriver({ server }: HarnessAppOptions): StanDriverChoice | undefined {
+  return isDriverChoice(server?.driver) ? server.driver : undefined;
+}
+
 /** The URLs of the apps that are starting, since tests may run concurrently, and the value before the first of them. */
 const starting: { readonly urls: string[]; original: string | undefined } = { urls: [], original: undefined };
 
@@ -113,7 +119,7 @@ async function startWithin(
 ): Promise<HarnessApp> {
   const { clusterId, url } = connection;
   // A STAN broker runs the same handlers, whichever driver the app uses in production.
-  const chosen = driver === undefined ? undefined : (options.server?.driver ?? driver);
+  const chosen = driver === undefined ? undefined : (getOwnDriver(options) ?? driver);
   if (driver === undefined && options.server?.driver !== undefined) onDriverReplaced();
   const strategy = new ServerStan({ clusterId, servers: url, clientId, ...options.server, driver: chosen });
   onServer(strategy);

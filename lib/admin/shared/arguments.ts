@@ -1,5 +1,6 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { maxDurationMs } from '../../core/options/bounds.js';
+import { parseSetting } from '../../core/options/parse-settings.js';
 import { assertKnownNames } from '../../core/options/read-options.js';
 import { isObject } from '../../core/options/rules.js';
 import { handledSubjectProblem, subjectProblem } from '../../core/options/subscription.js';
@@ -21,6 +22,21 @@ export function assertArguments(method: string, given: unknown, rules: Readonly<
     if (value === undefined ? isRequired : !accepts(value))
       throw new InvalidOptionError(name, expected, value, { owner });
   }
+}
+
+/**
+ * For the options of the constructor. Returns those that have a rule, with numbers and booleans read from strings.
+ * @throws InvalidOptionError for the first field that breaks its rule
+ */
+export function readSettings<Options extends object>(given: Options, rules: Readonly<Record<string, Rule>>): Options {
+  assertArguments('', given, {});
+  const entries = Object.entries(rules).map(([name, { accepts }]) => [
+    name,
+    parseSetting(Reflect.get(given, name), accepts),
+  ]);
+  const settings = Object.fromEntries(entries) as Options;
+  assertArguments('', settings, rules);
+  return settings;
 }
 
 /**

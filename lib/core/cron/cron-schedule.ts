@@ -2,6 +2,7 @@ import type { Cron } from 'croner';
 
 import { errorText } from '../errors/describe.js';
 import { InvalidOptionError } from '../errors/options.js';
+import type { CronDeclaration } from '../options/cron.js';
 
 /** The due times of a cron expression in a time zone. All times are milliseconds since 1970. */
 export class CronSchedule {
@@ -16,20 +17,28 @@ export class CronSchedule {
    * @param owner - the handler, for error messages
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
-  static async parse({ expression, timeZone = 'UTC' }: ScheduleText, owner: string): Promise<CronSchedule> {
-    if (!isTimeZone(timeZone))
-      throw new InvalidOptionError('timeZone', 'an IANA time zone, such as "Europe/Berlin"', timeZone, { owner });
+  static async parse(text: ScheduleText, owner: string): Promise<CronSchedule> {
+    const { expression, timeZone = 'UTC', overriddenBy = {} } = text;
+    const invalid = (
+      field: 'expression' | 'timeZone',
+      expected: string,
+      details?: ErrorOptions,
+    ): InvalidOptionError => {
+      const override = overriddenBy[field];
+      const location = { ...details, owner: override === undefined ? owner : 'ServerStan' };
+      return new InvalidOptionError(override ?? field, expected, text[field], location);
+    };
+    if (!isTimeZone(timeZone)) throw invalid('timeZone', 'an IANA time zone, such as "Europe/Berlin"');
     const expected = 'a cron expression of five fields, or six with seconds, such as "0 2 * * *"';
     // croner takes a string with a colon for a single date.
-    if (typeof expression !== 'string' || expression.includes(':'))
-      throw new InvalidOptionError('expression', expected, expression, { owner });
+    if (typeof expression !== 'string' || expression.includes(':')) throw invalid('expression', expected);
     const { Cron } = await import('croner');
     const fields = expression.trim().replaceAll(/\s+/g, ' ');
     const [, , hour, , month, weekday] = fields.split(' ');
     // AWS requires a "?" as its day or weekday. With seconds first, these are the hour and the month.
     if (weekday !== undefined && (hour === '?' || month === '?')) {
       const reason = 'this "?" shows the format of AWS, which ends with the year: remove the last field';
-      throw new InvalidOptionError('expression', `${expected} (${reason})`, expression, { owner });
+      throw invalid('expression', `${expected} (${reason})`);
     }
     let schedule: CronSchedule;
     let firstMs: number;
@@ -39,13 +48,10 @@ export class CronSchedule {
       schedule = new CronSchedule(fields, timeZone, cron);
       firstMs = schedule.next(Date.now());
     } catch (cause) {
-      throw new InvalidOptionError('expression', `${expected} (${errorText(cause, 200)})`, expression, {
-        owner,
-        cause,
-      });
+      throw invalid('expression', `${expected} (${errorText(cause, 200)})`, { cause });
     }
     if (firstMs !== Infinity) return schedule;
-    throw new InvalidOptionError('expression', 'an expression that is due at some time', expression, { owner });
+    throw invalid('expression', 'an expression that is due at some time');
   }
 
   /** Warnings about text that is valid, but means something else to other schedulers or to its author. */
@@ -89,10 +95,7 @@ export class CronSchedule {
 }
 
 /** Not yet validated. */
-interface ScheduleText {
-  readonly expression: unknown;
-  readonly timeZone: unknown;
-}
+type ScheduleText = Pick<CronDeclaration, 'expression' | 'timeZone' | 'overriddenBy'>;
 
 function isTimeZone(value: unknown): value is string {
   if (typeof value !== 'string') return false;

@@ -50,9 +50,13 @@ interface MessageParts {
   readonly owner: string | undefined;
 }
 
+/** The `expected` of an {@link InvalidOptionError} whose option does not exist. */
+export const knownOption = 'a known option';
+
 function formatMessage({ option, expected, shown, nearest, owner }: MessageParts): string {
   const ownerText = owner === undefined ? '' : ` of ${owner}`;
   const hint = nearest === undefined ? '' : `; did you mean ${JSON.stringify(nearest)}?`;
+  if (expected === knownOption) return `unknown option "${option}"${ownerText}${hint}`;
   return `option "${option}"${ownerText}: expected ${expected}, got ${shown}${hint}`;
 }
 

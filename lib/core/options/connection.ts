@@ -150,7 +150,7 @@ export class StanConnectionOptions {
    * With `forRoot()`: as `NATS_DRIVER` says.
    * @defaultValue undefined
    */
-  @Expect('what jetstream() of nestjs-stan/jetstream returns', isDriverChoice)
+  @Expect('what jetstream() of nestjs-stan/jetstream returns (only StanModule.forRoot() takes a name)', isDriverChoice)
   readonly driver?: StanDriverChoice | undefined = undefined;
 }
 

@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '../errors/options.js';
+import { parseSwitch, parseText } from './parse-settings.js';
 import { isObject } from './rules.js';
 import { isPattern } from './subject-patterns.js';
 import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from './subscription.js';
@@ -20,6 +21,7 @@ export const cronDefaults: StanSubscriptionOptions = {
 
 /**
  * Replaces the schedule in a `@StanCron` decorator: an expression, the fields to replace, or `false` to switch it off.
+ * The strings `'false'` and `'off'` also switch it off, while `'true'`, `'on'` and an empty string change nothing.
  * @publicApi
  */
 export type StanScheduleOverride =
@@ -33,6 +35,8 @@ export interface CronDeclaration {
   readonly timeZone: unknown;
   readonly noOverlap: boolean;
   readonly isOff: boolean;
+  /** The path in `schedules` of each field that comes from there, for error messages. */
+  readonly overriddenBy?: { readonly expression?: string; readonly timeZone?: string };
 }
 
 export function isScheduleOverrides(value: unknown): boolean {
@@ -40,6 +44,7 @@ export function isScheduleOverrides(value: unknown): boolean {
     isObject(one)
       ? Object.keys(one).every((name) => name === 'expression' || name === 'timeZone')
       : one === false || typeof one === 'string';
+  if (typeof value === 'string') return keepsDeclaration(value);
   return value === false || (isObject(value) && !(value instanceof Map) && Object.values(value).every(isOverride));
 }
 
@@ -50,10 +55,30 @@ export function overrideSchedule(
   overrides: ScheduleOverrides = {},
 ): CronDeclaration {
   const override = overrides === false ? false : (overrides[subject] ?? {});
-  if (override === false) return { ...declared, isOff: true };
-  if (typeof override === 'string') return { ...declared, expression: override };
-  const { expression = declared.expression, timeZone = declared.timeZone } = override;
-  return { ...declared, expression, timeZone };
+  const fields = isObject(override) ? override : { expression: override, timeZone: undefined };
+  const [expression, timeZone] = [fields.expression, fields.timeZone].map(parseField);
+  if (expression === false) return { ...declared, isOff: true };
+  const path = `schedules.${subject}`;
+  const overriddenBy = {
+    ...(expression !== undefined && { expression: isObject(override) ? `${path}.expression` : path }),
+    ...(timeZone !== undefined && { timeZone: `${path}.timeZone` }),
+  };
+  return {
+    ...declared,
+    expression: expression ?? declared.expression,
+    timeZone: timeZone ?? declared.timeZone,
+    overriddenBy,
+  };
+}
+
+function parseField(value: unknown): unknown {
+  if (typeof value !== 'string') return value;
+  return keepsDeclaration(value) ? undefined : (parseSwitch(value) ?? parseText(value));
+}
+
+/** docker compose passes an unset variable as an empty string. */
+function keepsDeclaration(text: string): boolean {
+  return parseText(text) === '' || parseSwitch(text) === true;
 }
 
 /**

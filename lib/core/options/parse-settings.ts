@@ -42,6 +42,39 @@ export function parseKeyword(text: string): string {
   return parseText(text).toLowerCase();
 }
 
+/**
+ * Reads numbers and booleans that arrive as strings, as they do from the environment and from `ConfigService`, also
+ * within a list or an object. Returns the value as it is if the option accepts it, or accepts no conversion of it.
+ */
+export function parseSetting(value: unknown, accepts: (value: unknown) => boolean): unknown {
+  return accepts(value) ? value : (listConversions(value).find(accepts) ?? value);
+}
+
+function listConversions(value: unknown): unknown[] {
+  if (Array.isArray(value)) return [value.map(parseLiteral)];
+  if (typeof value === 'string') {
+    const list = parseList(value).map(parseLiteral);
+    const isNumberList = list.length > 0 && list.every((item) => typeof item === 'number');
+    return isNumberList ? [parseLiteral(value), list] : [parseLiteral(value)];
+  }
+  if (typeof value !== 'object' || value === null || Object.getPrototypeOf(value) !== Object.prototype) return [];
+  return [Object.fromEntries(Object.entries(value).map(([name, field]) => [name, parseLiteral(field)]))];
+}
+
+function parseLiteral(value: unknown): unknown {
+  if (typeof value !== 'string') return value;
+  const text = parseText(value);
+  // Not `Number()` alone, which reads an empty string as 0.
+  return /^-?(\d+(_\d+)*(\.\d+)?|\.\d+)$/.test(text) ? Number(text.replaceAll('_', '')) : (parseSwitch(text) ?? value);
+}
+
+/** Parses `true`, `on`, `false` and `off` in any letter case; `undefined` for anything else. */
+export function parseSwitch(text: string): boolean | undefined {
+  const keyword = parseKeyword(text);
+  if (keyword === 'true' || keyword === 'on') return true;
+  return keyword === 'false' || keyword === 'off' ? false : undefined;
+}
+
 function withoutQuotes(text: string): string {
   const [, double, single] = /^(?:"([^"]*)"|'([^']*)')$/.exec(text) ?? [];
   return double ?? single ?? text;

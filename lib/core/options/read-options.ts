@@ -1,6 +1,7 @@
 import { nearestName } from '../errors/nearest-name.js';
-import { InvalidOptionError } from '../errors/options.js';
+import { InvalidOptionError, knownOption } from '../errors/options.js';
 import type { InvalidOptionDetails } from '../errors/options.js';
+import { parseSetting } from './parse-settings.js';
 import { getOptionNames, getRules, isObject } from './rules.js';
 
 /**
@@ -50,7 +51,7 @@ export function optionName({ path }: OptionLocation, name: string): string {
 
 /**
  * Validates a group of options, and returns a copy of those that are not `undefined`. Rejects a non-object, an unknown
- * name or an invalid value.
+ * name or an invalid value. Use only the copy: it has the numbers and booleans that were given as strings.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function readOptionGroup<Options extends object>(
@@ -68,16 +69,20 @@ export function readKnownOptions<Options extends object>(
   input: object,
   location: OptionLocation = {},
 ): Partial<Options> {
-  const candidate = new group() as Record<string, unknown>;
+  const defaults = new group() as Record<string, unknown>;
   const given: Record<string, unknown> = {};
   for (const name of getOptionNames(group)) {
     // Read by name, so that getters and prototypes (a configuration class) work as plain objects do.
     const value = (input as Record<string, unknown>)[name];
-    if (value === undefined) continue;
-    candidate[name] = value;
-    given[name] = value;
+    if (value !== undefined) given[name] = value;
   }
-  assertValidValues(group, candidate, location);
+  for (const { option, expected, isRequired, accepts } of getRules(group)) {
+    const received = option in given ? given[option] : defaults[option];
+    if (received === undefined && !isRequired) continue;
+    const value = parseSetting(received, accepts);
+    if (!accepts(value)) throw createOptionError(location, optionName(location, option), { expected, received });
+    if (option in given) given[option] = value;
+  }
   // Each property was validated above.
   return given as Partial<Options>;
 }
@@ -110,7 +115,7 @@ export function assertKnownNames(
     // An unknown string option may be a password, so show only the names in its group.
     const received: unknown = typeof value === 'string' ? input : value;
     const nearest = location.findElsewhere?.(name, location.path) ?? nearestName(name, known);
-    throw createOptionError(location, optionName(location, name), { expected: 'a known option', received, nearest });
+    throw createOptionError(location, optionName(location, name), { expected: knownOption, received, nearest });
   }
 }
 
@@ -121,19 +126,6 @@ export function assertKnownNames(
  */
 export function assertObjectIfSet(value: unknown, owner: string, option = 'options'): void {
   if (Boolean(value) && !isObject(value)) throw new InvalidOptionError(option, 'an object', value, { owner });
-}
-
-function assertValidValues(
-  group: new () => object,
-  candidate: Readonly<Record<string, unknown>>,
-  location: OptionLocation,
-): void {
-  for (const { option, expected, isRequired, accepts } of getRules(group)) {
-    const value = candidate[option];
-    const mustCheck = isRequired || value !== undefined;
-    if (mustCheck && !accepts(value))
-      throw createOptionError(location, optionName(location, option), { expected, received: value });
-  }
 }
 
 interface Finding {

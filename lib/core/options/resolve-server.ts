@@ -63,7 +63,8 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
     ...shared,
     subscription: defaults,
     rateLimiters: given.rateLimiters === undefined ? undefined : new Map(Object.entries(given.rateLimiters)),
-    schedules: given.schedules,
+    // The only strings that the rule accepts mean that nothing is overridden.
+    schedules: typeof given.schedules === 'string' ? undefined : given.schedules,
     deserializer,
     store,
     lag,

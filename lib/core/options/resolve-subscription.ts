@@ -7,7 +7,7 @@ import type { ResolvedVersionOptions } from './exactly-once.js';
 import { PerKeyOptions, RateLimitOptions } from './limits.js';
 import { getDefaults, optionName, readOptionGroup, assertMaxDelay } from './read-options.js';
 import type { OptionLocation, ResolvedSwitches } from './read-options.js';
-import { covers } from './subject-patterns.js';
+import { covers, jetStreamChoice } from './subject-patterns.js';
 import {
   DeadLetterOptions,
   RetryOptions,
@@ -234,22 +234,22 @@ export function assertSubscribable(intended: IntendedSubscription): void {
     throw new InvalidOptionError('clientId', expected, connection.clientId, { owner: where });
   }
   if (singleActive === true && connection.driver === undefined) {
-    const expected = 'false on NATS Streaming, which sends events to all members: use version there';
+    const expected = `false on NATS Streaming, which sends events to all members: use version there, or JetStream, with ${jetStreamChoice}`;
     throw new InvalidOptionError('singleActive', expected, singleActive, { owner: where });
   }
   if (subscription.backoffMs !== undefined && connection.driver === undefined) {
     const expected =
-      'false on NATS Streaming, which cannot delay a redelivery: use JetStream, or catch the error and add a delayed ' +
-      'event to the outbox';
+      `false on NATS Streaming, which cannot delay a redelivery: use JetStream, with ${jetStreamChoice}, or catch the error and add a ` +
+      'delayed event to the outbox';
     throw new InvalidOptionError('backoffMs', expected, subscription.backoffMs, { owner: where });
   }
   const { perKey, rateLimit } = subscription;
   if (perKey !== undefined && connection.driver === undefined) {
-    const expected = 'false on NATS Streaming, which cannot take an event back: use JetStream';
+    const expected = `false on NATS Streaming, which cannot take an event back: use JetStream, with ${jetStreamChoice}`;
     throw new InvalidOptionError('perKey', expected, perKey, { owner: where });
   }
   if (typeof rateLimit === 'object' && connection.driver === undefined) {
-    const expected = 'the name of a limiter in rateLimiters on NATS Streaming, since perSecond needs JetStream';
+    const expected = `the name of a limiter in rateLimiters on NATS Streaming, since perSecond needs JetStream: use ${jetStreamChoice}`;
     throw new InvalidOptionError('rateLimit', expected, rateLimit, { owner: where });
   }
   if (deadLetter !== undefined && covers(subject, deadLetter.subject)) {

@@ -87,7 +87,8 @@ export class OwnServerOptions {
   readonly rateLimiters?: Readonly<Record<string, StanRateLimiter>>;
   /**
    * Overrides `@StanCron` schedules by subject: an expression, `{ expression, timeZone }`, or `false` to switch one off.
-   * With `schedules: false` this process publishes no due time at all. The handlers stay subscribed.
+   * The strings `'false'` and `'off'` do that too, and an empty string counts as unset. With `schedules: false` this process
+   * publishes no due time at all. The handlers stay subscribed.
    */
   @Expect('false, or an object with an expression, { expression, timeZone } or false by subject', isScheduleOverrides)
   readonly schedules?: false | Readonly<Record<string, StanScheduleOverride | undefined>>;

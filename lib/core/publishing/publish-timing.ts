@@ -3,6 +3,7 @@ import { isDate } from 'node:util/types';
 import type { PublishSchedule } from '../driver/driver.js';
 import { InvalidOptionError } from '../errors/options.js';
 import { maxInt64DurationMs } from '../options/bounds.js';
+import { parseSetting } from '../options/parse-settings.js';
 import { jetStreamChoice } from '../options/subject-patterns.js';
 import { assertSubject } from '../options/subscription.js';
 import type { StanEmitOptions } from '../payload/headers.js';
@@ -16,8 +17,9 @@ const minTtlMs = 1_000;
  * Reads the delay and the TTL from the options of `emitAsync()`; `undefined` if there are none. NATS Streaming supports neither.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
-export function parseTiming({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan: boolean): PublishSchedule | undefined {
-  if (delayMs === undefined && at === undefined && ttlMs === undefined) return undefined;
+export function parseTiming(options: StanEmitOptions, isStan: boolean): PublishSchedule | undefined {
+  const { id, delayMs, at } = options;
+  if (delayMs === undefined && at === undefined && options.ttlMs === undefined) return undefined;
   const owner = 'emitAsync()';
   if (isStan && (delayMs !== undefined || at !== undefined)) {
     const expected =
@@ -25,7 +27,7 @@ export function parseTiming({ id, delayMs, at, ttlMs }: StanEmitOptions, isStan:
       'add the event to StanOutbox, or have the handler throw RetryLaterException until the event is due';
     throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', expected, at ?? delayMs, { owner });
   }
-  assertTtl(ttlMs, isStan, owner);
+  const ttlMs = parseTtl(options.ttlMs, isStan, owner);
   const atMs = resolveDueTime(delayMs, at, owner);
   return {
     ...(atMs !== undefined && { atMs, ...(id !== undefined && { id }) }),
@@ -42,8 +44,7 @@ export function parseOutboxTiming(
   isStan: boolean,
 ): { readonly atMs: number | undefined; readonly ttlMs: number | undefined } {
   const owner = 'StanOutbox.add()';
-  assertTtl(ttlMs, isStan, owner);
-  return { atMs: resolveDueTime(delayMs, at, owner), ttlMs };
+  return { ttlMs: parseTtl(ttlMs, isStan, owner), atMs: resolveDueTime(delayMs, at, owner) };
 }
 
 /**
@@ -54,19 +55,25 @@ export function assertCancelable(subject: string, id: unknown, isStan: boolean):
   assertSubject(subject);
   const details = { owner: 'cancel()' };
   if (isStan)
-    throw new InvalidOptionError('driver', 'jetstream(): NATS Streaming keeps no event for later', undefined, details);
+    throw new InvalidOptionError(
+      'driver',
+      `JetStream, since NATS Streaming keeps no event for later: use ${jetStreamChoice}`,
+      undefined,
+      details,
+    );
   if (typeof id !== 'string' || id === '')
     throw new InvalidOptionError('id', 'the id of an event, as text', id, details);
 }
 
-function assertTtl(ttlMs: unknown, isStan: boolean, owner: string): void {
-  if (ttlMs === undefined) return;
+function parseTtl(ttlMs: unknown, isStan: boolean, owner: string): number | undefined {
+  if (ttlMs === undefined) return undefined;
   if (isStan) {
     const expected = `nothing on NATS Streaming, whose channels have limits of their own; it needs ${jetStreamChoice}`;
     throw new InvalidOptionError('ttlMs', expected, ttlMs, { owner });
   }
-  if (!(typeof ttlMs === 'number' && ttlMs >= minTtlMs && ttlMs <= maxInt64DurationMs))
-    throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxInt64DurationMs}`, ttlMs, { owner });
+  const ms = parseSetting(ttlMs, Number.isFinite);
+  if (typeof ms === 'number' && ms >= minTtlMs && ms <= maxInt64DurationMs) return ms;
+  throw new InvalidOptionError('ttlMs', `milliseconds from ${minTtlMs} to ${maxInt64DurationMs}`, ttlMs, { owner });
 }
 
 function resolveDueTime(delayMs: unknown, at: unknown, owner: string): number | undefined {
@@ -77,8 +84,9 @@ function resolveDueTime(delayMs: unknown, at: unknown, owner: string): number | 
     throw new InvalidOptionError('at', 'a valid Date from the year 1678 and before the year 2262', at, { owner });
   }
   if (delayMs === undefined) return undefined;
+  const ms = parseSetting(delayMs, Number.isFinite);
   // Like a time in the past, a delay that is already over means now.
-  const atMs = typeof delayMs === 'number' && Number.isFinite(delayMs) ? Date.now() + Math.max(0, delayMs) : NaN;
+  const atMs = typeof ms === 'number' && Number.isFinite(ms) ? Date.now() + Math.max(0, ms) : NaN;
   if (atMs < maxDueTimeMs) return Math.ceil(atMs);
   throw new InvalidOptionError('delayMs', 'a number of milliseconds that ends before the year 2262', delayMs, {
     owner,

@@ -1,3 +1,4 @@
+import { parseSwitch } from '../../core/options/parse-settings.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
@@ -10,6 +11,12 @@ export function checkHandlerOptions(
       `${name} subscribes to "${subject}", so a variable was probably not set yet: decorators run before ConfigModule ` +
         'has read .env; use addHandler() for a subject from the configuration',
     );
+  for (const option of ['queueGroup', 'durableName'] as const)
+    if (parseSwitch(options[option] ?? '') === false)
+      warn(
+        `${name} has the string "${options[option] ?? ''}" as its ${option}, which is a name like any other; to switch it off, ` +
+          "pass the boolean: value === 'false' ? false : value",
+      );
   if (options.durableName === undefined && options.startAt === 'first' && !hasOwnStartAt)
     warn(
       `${name} replays the whole history of its subject at every start: it has no durable, and a service starts at ` +

@@ -197,7 +197,8 @@ function assertKnownLimiter(
 ): void {
   if (typeof rateLimit !== 'string' || rateLimiters.has(rateLimit)) return;
   const known = rateLimiters.size === 0 ? 'it has none' : listed(rateLimiters.keys());
-  throw new InvalidOptionError('rateLimit', `a name in the server's rateLimiters (${known})`, rateLimit, { owner });
+  const expected = `a name in the server's rateLimiters (${known}), { perSecond: 10 }, or the boolean false`;
+  throw new InvalidOptionError('rateLimit', expected, rateLimit, { owner });
 }
 
 function getContract({ options }: RegisteredHandler): ContractRules | undefined {

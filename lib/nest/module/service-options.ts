@@ -9,6 +9,7 @@ import { InvalidOptionError } from '../../core/errors/options.js';
 import { describeFileError, redactPath, redactServerUrl } from '../../core/errors/redact.js';
 import { clientIdSourceKey, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
 import type { StanDriverChoice } from '../../core/options/connection.js';
+import { parseKeyword } from '../../core/options/parse-settings.js';
 import { assertObjectIfSet, assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
 import { createOptionLocation } from '../../core/options/resolve-server.js';
 import { Expect, getOptionNames } from '../../core/options/rules.js';
@@ -30,6 +31,14 @@ import type { TestEnvironment } from './test-environment.js';
  */
 export interface StanServiceOptions extends Partial<StanServerOptions>, Partial<StanClientOptions> {
   readonly service: string;
+  /**
+   * The broker: `'jetstream'`, `'stan'` for NATS Streaming, or `jetstream()` from `nestjs-stan/jetstream`, which takes
+   * options. Only `forRoot()` and `forRootAsync()` take a name; elsewhere pass `jetstream()`, or nothing for STAN.
+   * With `forRoot()`: `NATS_DRIVER`, else `'stan'`.
+   */
+  // Typed as `any`, since existing programs pass these options on to `ServerStan`, which takes no name.
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  readonly driver?: any;
   /**
    * Enables `StanOutbox`: its tables are created or checked at start, and a relay publishes its events. Needs `store`.
    * @defaultValue false
@@ -67,10 +76,10 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   const env = test?.variables ?? process.env;
   const given = pick(options, groups);
   // In a test, the harness's broker overrides the service's address.
-  const own = test === undefined ? given : { ...without(given, getAddressOptionNames(test)), ...test.options };
-  if (test?.keepsDriver === false && given.driver !== undefined) test.onDriverReplaced?.();
+  const own = test === undefined ? given : { ...without(given, getAddressOptionNames(test, given)), ...test.options };
+  if (test?.keepsDriver === false && choosesJetStream(given.driver)) test.onDriverReplaced?.();
   await test?.onControl?.(own.control ?? getControlSubject(service));
-  const driver = own.driver ?? (await loadDriver(env));
+  const driver = await loadDriver(own.driver, env);
   const servers = own.servers ?? readVariable(env, 'NATS_URL');
   const login = await readLogin(env);
   const address = {
@@ -103,8 +112,13 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   };
 }
 
-function getAddressOptionNames({ keepsDriver }: TestEnvironment): readonly string[] {
-  return ['servers', 'clusterId', 'connection', ...(keepsDriver ? [] : ['driver'])];
+/** A driver that is only a name has no options that a test would need. */
+function getAddressOptionNames({ keepsDriver }: TestEnvironment, { driver }: Partial<StanServiceOptions>): string[] {
+  return ['servers', 'clusterId', 'connection', ...(keepsDriver && typeof driver !== 'string' ? [] : ['driver'])];
+}
+
+function choosesJetStream(driver: unknown): boolean {
+  return typeof driver === 'string' ? parseKeyword(driver) === 'jetstream' : driver !== undefined;
 }
 
 /**
@@ -128,11 +142,17 @@ function once<T>(make: () => T): () => T {
   return () => (made ??= make());
 }
 
-async function loadDriver(env: Environment): Promise<StanDriverChoice | undefined> {
-  const name = readDriverName(env);
+async function loadDriver(option: unknown, env: Environment): Promise<StanDriverChoice | undefined> {
+  const given = option ?? '';
+  // The server and the client validate it.
+  if (typeof given !== 'string') return given as StanDriverChoice;
+  const ownName = parseKeyword(given);
+  const name = ownName || readDriverName(env);
   if (name === 'stan') return undefined;
   if (name !== 'jetstream')
-    throw new InvalidOptionError('NATS_DRIVER', 'stan or jetstream', name, { owner: 'the environment' });
+    throw ownName === ''
+      ? new InvalidOptionError('NATS_DRIVER', 'stan or jetstream', name, { owner: 'the environment' })
+      : new InvalidOptionError('driver', "'jetstream', 'stan' or what jetstream() returns", given, { owner });
   // Imported lazily, since it needs an optional peer dependency.
   const { jetstream } = await import('../../jetstream/jetstream.js');
   const { jsDomain: domain } = readJetStreamAccess(env);

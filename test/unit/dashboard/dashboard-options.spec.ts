@@ -13,7 +13,7 @@ describe('the options of StanDashboardModule', () => {
     ['auth', { auth: { guards: [undefined] } }],
     ['auth', { auth: { password: '' } }],
     ['auth', { auth: { password: undefined } }],
-    ['readOnly', { auth: 'none', readOnly: 'false' }],
+    ['readOnly', { auth: 'none', readOnly: 'never' }],
     ['readonly', { auth: 'none', readonly: false }],
     ['redact', { auth: 'none', redact: ['-'] }],
     ['allowedHosts', { auth: 'none', allowedHosts: ['https://ops.example.com'] }],

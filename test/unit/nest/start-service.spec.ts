@@ -72,7 +72,7 @@ describe('startService', () => {
 
   it.each([
     [{ enableShutdownHook: false }, /did you mean "enableShutdownHooks"/],
-    [{ enableShutdownHooks: 'false' }, /"enableShutdownHooks" of startService\(\): expected true or false/],
+    [{ enableShutdownHooks: 'never' }, /"enableShutdownHooks" of startService\(\): expected true or false/],
   ])('rejects the options %o', async (options, message) => {
     await expect(startService({} as INestApplication, options as never)).rejects.toThrow(message);
   });

@@ -20,6 +20,18 @@ async function startHooks(options: StanSubscriptionOptions, handle: Handle = () 
   return { harness, module: HooksModule };
 }
 
+it.each([
+  { backoffMs: [1_000] },
+  { perKey: { key: String } },
+  { rateLimit: { perSecond: 1 } },
+  { singleActive: true, concurrency: 1 },
+])('a harness on STAN rejects %j, and names its option broker', async (options) => {
+  const stan = StanModule.forRoot({ service: 'hooks', driver: 'jetstream' });
+  @Module({ imports: [stan], controllers: [listenerFor('due', options, () => undefined)] })
+  class HooksModule {}
+  await expect(StanTestHarness.start({ module: HooksModule })).rejects.toThrow("broker: 'jetstream'");
+});
+
 describe('advance()', () => {
   it.each([
     ['rateLimit', { rateLimit: { perSecond: 0.1 } }],

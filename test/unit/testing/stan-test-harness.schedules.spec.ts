@@ -40,6 +40,12 @@ describe.each([
     expect(new Set(runs.slice(0, 12).map((dueAt) => dueAt.slice(5, 10))).size).toBe(12);
   });
 
+  it('are switched off by the string "false" in the option schedules', async () => {
+    const { harness, runs } = await startJob('* * * * * *', { server: { schedules: { jobs: 'false' } } });
+    await harness.advance('3s');
+    expect(runs).toEqual([]);
+  });
+
   it('do not fire in real time', async () => {
     const { harness, runs } = await startJob('* * * * * *');
     await quietFor(1_100);

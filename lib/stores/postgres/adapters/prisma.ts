@@ -1,3 +1,4 @@
+import { parseSetting } from '../../../core/options/parse-settings.js';
 import { createAdapter, readPoolOption } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
 import { transact } from './transact.js';
@@ -10,7 +11,8 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
   prisma: PrismaClientLike<Tx>,
   options: PrismaTransactionOptions = {},
 ): StanSql<Tx> {
-  const { pool, ...limits } = options;
+  const { pool, ...given } = options;
+  const limits = parseSetting(given, hasNoStrings) as typeof given;
   const query = async (tx: Tx, text: string, values: readonly unknown[]) =>
     (await tx.$queryRawUnsafe(text, ...values)) as readonly SqlRow[];
   const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
@@ -26,6 +28,10 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
 /** @publicApi */
 export interface PrismaTransactionLike {
   $queryRawUnsafe(text: string, ...values: unknown[]): Promise<unknown>;
+}
+
+function hasNoStrings(limits: unknown): boolean {
+  return Object.values(limits as object).every((value) => typeof value !== 'string');
 }
 
 /** @publicApi */

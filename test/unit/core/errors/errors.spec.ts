@@ -108,7 +108,7 @@ const table: Record<base.StanErrorCode, Row> = {
       cause,
     }),
     retryable: false,
-    says: ['option "ackWaitMS" of A.b', 'expected a known option', 'got 5', 'did you mean "ackWaitMs"?'],
+    says: ['unknown option "ackWaitMS" of A.b; did you mean "ackWaitMs"?'],
   },
   STAN_INVALID_PAYLOAD: {
     error: new errors.InvalidPayloadError({

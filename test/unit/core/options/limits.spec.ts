@@ -23,7 +23,7 @@ describe('the options perKey and rateLimit', () => {
     [{ rateLimit: {} }, '"rateLimit.perSecond"'],
     [{ rateLimit: { perSecond: 0.09 } }, '0.1 to 1000'],
     [{ rateLimit: { perSecond: 1_001 } }, '0.1 to 1000'],
-    [{ rateLimit: { perSecond: '5' } }, '0.1 to 1000'],
+    [{ rateLimit: { perSecond: '5/s' } }, '0.1 to 1000'],
     [{ rateLimit: { perSecond: 1, perMinute: 5 } }, 'perMinute'],
     [{ rateLimit: 5 }, '{ perSecond }'],
     [{ perKey: key }, '"perKey"'],

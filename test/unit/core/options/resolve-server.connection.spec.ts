@@ -153,7 +153,7 @@ describe('an invalid connection option is rejected by name', () => {
     ['connectTimeoutMs', -1],
     ['connectTimeoutMs', 1.5],
     ['connectTimeoutMs', Number.NaN],
-    ['connectTimeoutMs', '2000'],
+    ['connectTimeoutMs', '2s'],
     ['connectTimeoutMs', null],
     ['connectTimeoutMs', 2 ** 31],
     ['pingIntervalMs', 999],

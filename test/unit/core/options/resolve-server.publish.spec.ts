@@ -26,11 +26,17 @@ describe('resolvePublishOptions', () => {
     ['maxPendingPublishBytes', 0],
     ['maxPendingPublishBytes', 2 ** 53],
     ['publishTimeoutMs', 0],
-    ['publishTimeoutMs', '30000'],
+    ['publishTimeoutMs', '30s'],
     ['publishTimeoutMs', 2 ** 31],
-    ['publishTimeout', 5],
   ])('rejects %s: %o, and names the option', (option, value) => {
     const input = { [option]: value } as StanPublishOptions;
     expect(() => resolvePublishOptions(input)).toThrow(new RegExp(`option "${option}": expected`));
+  });
+
+  it('rejects an unknown option, and suggests the nearest one', () => {
+    const input = { publishTimeout: 5 } as StanPublishOptions;
+    expect(() => resolvePublishOptions(input)).toThrow(
+      'unknown option "publishTimeout"; did you mean "publishTimeoutMs"?',
+    );
   });
 });

@@ -28,12 +28,12 @@ describe('the schedule and TTL of an event', () => {
     ["a date after the server's range", { at: new Date('3000-01-01') }, /"at".*2262/],
     ["a date before the server's range", { at: new Date('0001-01-01') }, /"at".*1678/],
     ['an infinite negative delay', { delayMs: -Infinity }, /"delayMs".*number of milliseconds/],
-    ['a delay as a string', { delayMs: '5' }, /"delayMs".*number of milliseconds/],
+    ['a delay with a unit', { delayMs: '5s' }, /"delayMs".*number of milliseconds/],
     ['a delay of NaN', { delayMs: NaN }, /"delayMs".*number of milliseconds/],
     ['an infinite delay', { delayMs: Infinity }, /"delayMs".*2262/],
     ['a TTL below one second', { ttlMs: 999 }, /"ttlMs".*from 1000 .*got 999/],
     ["a TTL beyond the server's range", { ttlMs: 1e13 }, /"ttlMs".*to 9000000000000/],
-    ['a TTL as a string', { ttlMs: '5000' }, /"ttlMs".*from 1000/],
+    ['a TTL with a unit', { ttlMs: '5s' }, /"ttlMs".*from 1000/],
   ])('are rejected with %s', (_, options, message) => {
     expect(() => parseTiming(options as StanEmitOptions, false)).toThrow(message);
   });

@@ -101,6 +101,33 @@ describe('the settings of a service', () => {
   });
 });
 
-function within(variables: Record<string, string>, options: Partial<StanServiceOptions> = {}) {
-  return testEnvironment.run({ variables, options: {} }, () => resolveSettings({ service: 'orders', ...options }));
+describe('the option driver', () => {
+  it.each([
+    ['jetstream', {}, 'JetStream'],
+    [' JetStream ', { NATS_DRIVER: 'stan' }, 'JetStream'],
+    ['stan', { NATS_DRIVER: 'jetstream' }, undefined],
+    ['', { NATS_DRIVER: 'jetstream' }, 'JetStream'],
+    [undefined, {}, undefined],
+  ])('as %j with %j selects the driver %s', async (driver, variables, broker) => {
+    const { server, client } = await within(variables, { driver });
+    expect([server.driver?.broker, client.driver?.broker]).toEqual([broker, broker]);
+  });
+
+  it('rejects another name', async () => {
+    await expect(within({}, { driver: 'kafka' })).rejects.toThrow(
+      /"driver" of StanModule.forRoot\(\): expected 'jetstream', 'stan' or/,
+    );
+  });
+});
+
+it('a misspelled option of a service is called unknown, with a suggestion', async () => {
+  await expect(within({}, { outbx: true } as object)).rejects.toThrow(
+    'unknown option "outbx" of StanModule.forRoot(); did you mean "outbox"?',
+  );
+});
+
+function within(variables: Record<string, string>, { driver, ...options }: Partial<StanServiceOptions> = {}) {
+  // The options of a test override those of the service, whose driver it would drop.
+  const test = { variables, options: driver === undefined ? {} : { driver } };
+  return testEnvironment.run(test, () => resolveSettings({ service: 'orders', ...options }));
 }
