@@ -220,10 +220,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           await follow('Job is not running: reports');
           await shows(main, /^reports on report\.build Offline .*has missed its run .*No instance is running/);
           await follow('Events are being retried: hooks');
-          await shows(
-            main,
-            /250 failing .* 20 of 250 .*#1 Error: the partner responded with 503 1 of 2 .*, in \d+ min/,
-          );
+          await shows(main, /250 failing .* 20 of 250 .*#1 Error: the partner responded with 503 1 of 2 .*, in \d+m/);
           await checkLayout(page);
           await page.getByRole('button', { name: 'Dead-letter event 1', exact: true }).click();
           await page.getByRole('button', { name: 'Dead-letter 1' }).click();
