@@ -175,7 +175,7 @@ function toGapProblems(gaps: readonly ParkedGap[]): Problem[] {
       service: consumer,
       cause: `version ${expected} of ${stream} ${describeValue(key)} is missing, with ${formatCount(parked, 'later event')} parked${others}`,
       remedy:
-        'unless it waits for a retry or in a backlog, publish it again or replay its dead letter; skip it only as a last resort',
+        'unless it waits for a retry or in a backlog, publish it again or replay its dead letter, and skip it only as a last resort',
     };
   });
 }

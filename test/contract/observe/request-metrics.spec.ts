@@ -8,7 +8,7 @@ import { startResponder } from '../../support/requests.js';
 import { eventually } from '../../support/wait.js';
 
 contract('metrics of requests, in Prometheus and OpenTelemetry', (t) => {
-  it('count and time both sides by outcome', async () => {
+  it('count and time client and server by outcome', async () => {
     const { telemetry, measure, readPrometheus, readOpenTelemetry } = createMetrics();
     const [root, unserved] = [fresh('price'), fresh('stock')];
     const [subject, pattern] = [`${root}.get`, `${root}.*`];

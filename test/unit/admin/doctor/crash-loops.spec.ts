@@ -19,7 +19,7 @@ const instance = (handler, problems = []) => ({
   handlers: [{ service: 'pdf', subject: 'pdf', held: [], ...handler }],
 });
 
-/** Looks twice, with a redelivery and a crash in between unless `changes` says otherwise. */
+/** Checks twice, with a redelivery and a crash in between unless `changes` says otherwise. */
 async function observe({ ageMs = 100_000, records = [], instances = [instance({})], ...changes } = {}) {
   const message = { subject: 'pdf', seq: 7, time: new Date(Date.now() - ageMs).toISOString() };
   const list = (_after, matches) => records.filter(matches).map((record) => ({ record }));
