@@ -98,6 +98,7 @@ export const weekly: Readonly<Record<string, readonly string[]>> = {
   // Each ledger kills many processes, so it runs on one of the two servers.
   faults: specs('faults', [
     '{batches-under-kills,billing-ledger,commit-order-ledger,outbox-ledger}',
+    'crash-loop.real',
     'delayed-events-ledger.real',
     'migrate/!(live-move)',
   ]),

@@ -3,6 +3,10 @@ import { RetryLaterException } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it, onTestFinished } from 'vitest';
+import { Instances } from '../../../lib/admin/shared/instances.js';
+import { Session } from '../../../lib/admin/shared/session.js';
+import { resolveConnectionOptions } from '../../../lib/core/options/resolve-server.js';
+import { stanOptionNames } from '../../../lib/drivers/stan/stan-option-names.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -99,6 +103,24 @@ contract(
           ]);
         }
       }, patiently);
+    });
+
+    it('learns of the start and the shutdown of an instance without asking, so that a deploy is no crash', async () => {
+      const { url: servers, clusterId, driver } = t.broker;
+      const options = resolveConnectionOptions(
+        { servers, clusterId, driver, clientId: fresh('tool') },
+        stanOptionNames,
+      );
+      const session = new Session({ options, monitoring: undefined, log: () => undefined });
+      onTestFinished(() => session.close());
+      const instances = new Instances(session);
+      await instances.query();
+      const { service, server } = await start('deployed', {}, () => undefined);
+      const wouldCountAsCrashed = () =>
+        instances.roster.listCrashed(Date.now() + 1).some(({ services }) => services.includes(service));
+      await eventually(wouldCountAsCrashed);
+      await server.close();
+      await eventually(() => !wouldCountAsCrashed());
     });
 
     it('reports the other problems of a paused subject', async () => {
