@@ -52,24 +52,14 @@ contract(
       return { join, joinAsEarlierRelease, hangAt, emit, started, untilStarted };
     }
 
-    it('come first when the only instance restarts after a crash', async () => {
+    it.each(['the same', 'another'])('come first when the only instance restarts with %s client id', async (id) => {
       const { join, hangAt, emit, untilStarted } = await createGroup();
       const crashed = await join(hangAt('b'));
       await emit('a', 'b', 'c');
       await untilStarted('a', 'b');
       crashed.proxy.refuse();
-      await join(undefined, crashed.clientId);
+      await join(undefined, id === 'the same' ? crashed.clientId : undefined);
       await untilStarted('a', 'b', 'b', 'c');
-    });
-
-    it('stay with a disconnected member when another member starts', async () => {
-      const { join, hangAt, emit, untilStarted } = await createGroup();
-      const disconnected = await join(hangAt('a'));
-      await emit('a', 'b');
-      await untilStarted('a');
-      disconnected.proxy.refuse();
-      await join();
-      await untilStarted('a', 'b');
     });
 
     it('stay with a disconnected member when the first member restarts', async () => {

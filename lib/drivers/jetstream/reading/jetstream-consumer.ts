@@ -243,16 +243,16 @@ async function reuseConsumer(
     });
   const { group, clientId } = target;
   const soleReader = getSoleReader(config);
-  if (soleReader === clientId) {
-    const own = withSoleReader(wanted, clientId);
-    const expire = (): Promise<ConsumerInfo> => expireAckWait(api, stream, own, clock);
-    const expired =
-      isHurried && info.num_waiting === 0 ? await group?.runIfAlone(expire)?.catch(ignoreIfForbidden) : undefined;
-    return expired ?? (isCurrent ? info : update(own));
+  // A restarted process usually has another client id, so any recorded reader counts once nobody pulls or replies.
+  const own = withSoleReader(wanted, clientId);
+  if (soleReader !== undefined && isHurried && info.num_waiting === 0) {
+    const expired = await group?.runIfAlone(() => expireAckWait(api, stream, own, clock))?.catch(ignoreIfForbidden);
+    if (expired !== undefined) return expired;
   }
+  if (soleReader === clientId) return isCurrent ? info : update(own);
   // A reader of any release has a pull request open or holds an event.
   const isUnread = info.num_waiting === 0 && info.num_ack_pending === 0;
-  const claimed = isUnread ? group?.runIfAlone(() => update(withSoleReader(wanted, clientId))) : undefined;
+  const claimed = isUnread ? group?.runIfAlone(() => update(own)) : undefined;
   return claimed ?? (isCurrent && soleReader === undefined ? info : update(wanted));
 }
 
