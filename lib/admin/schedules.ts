@@ -17,11 +17,13 @@ import type { TraceSetup } from './events/event-tracer.js';
 import * as is from './shared/arguments.js';
 import { readConcurrency, readFirst, readLast } from './shared/channel-reader.js';
 import type { StoredMessage } from './shared/channel-reader.js';
+import { currentUser } from './shared/context.js';
 import type { AdminContext } from './shared/context.js';
 import { Deadline } from './shared/deadline.js';
 import { Failures } from './shared/failures.js';
 import { toIsoTime } from './shared/format.js';
 import { ignoreUnavailable, readChannels, requireChannel } from './shared/session.js';
+import { whileLocked } from './shared/subject-lock.js';
 import { Retries } from './waiting/retries.js';
 
 export class Schedules implements Api.StanAdminSchedules {
@@ -63,14 +65,25 @@ export class Schedules implements Api.StanAdminSchedules {
         `"${subject}" has no schedule${where}; "nestjs-stan schedules list" shows them`,
       );
     }
+    const warnings: string[] = [];
+    const start = (): Promise<Api.ScheduleRunResult> => this.start(job, request.force === true, warnings);
+    if (!job.item.noOverlap) return start();
+    // Two commands must not both find the job idle.
+    const lock = { purpose: 'schedules', subject, owner: currentUser() } as const;
+    return whileLocked(this.context, { ...lock, warn: (text) => warnings.push(text) }, start);
+  }
+
+  private async start(job: Job, force: boolean, warnings: string[]): Promise<Api.ScheduleRunResult> {
+    const { session } = this.context;
     const { item } = job;
+    const { subject } = item;
     // Read again, since waiting for the instances has taken a second.
-    const channel = await requireChannel(source, subject);
+    const channel = await requireChannel(await session.channels(), subject);
     const own = ownSubscriptions(channel, item.service);
     const isWaiting = own.every(({ isOffline, pausedUntil }) => isOffline || pausedUntil !== undefined);
-    const warnings = isWaiting ? [`"${item.service}" is stopped or has paused "${subject}", so the run waits`] : [];
+    if (isWaiting) warnings.push(`"${item.service}" is stopped or has paused "${subject}", so the run waits`);
     if (item.noOverlap && own.some(({ total }) => total > 0)) {
-      const dueAt = await this.redeliver(job, request.force === true);
+      const dueAt = await this.redeliver(job, force);
       return { done: 1, remaining: 0, warnings, dueAt, isRedelivery: true };
     }
     const dueAt = new Date().toISOString();

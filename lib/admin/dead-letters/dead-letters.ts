@@ -13,13 +13,13 @@ import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import type { BrokerConnection } from '../shared/session.js';
+import { whileLocked } from '../shared/subject-lock.js';
 import { addDeadLetters } from './add-dead-letters.js';
 import { getGroupId, readMarker, toEntry, toGroupLabel } from './dead-letter-entry.js';
 import type { GroupLabel } from './dead-letter-entry.js';
 import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
 import { contains, toDetails, toSummary } from './describe-entry.js';
 import { filterByGroup, groupEntries, otherGroup, toGroup } from './groups.js';
-import { whileLocked } from './replay-lock.js';
 import { assertReplaysAreKept, resolveQueue } from './resolve-queue.js';
 import type { Queue } from './resolve-queue.js';
 import { assertClearSelection, selectEntries, toMissingEntryError, toSequenceFilter } from './select-entries.js';
@@ -243,7 +243,11 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     };
     // A dry run changes nothing, so it needs no lock.
     if (dryRun) return take(await session.connect());
-    return whileLocked(this.context, { subject: found.subject, owner: by, warn: (text) => warnings.push(text) }, take);
+    return whileLocked(
+      this.context,
+      { purpose: 'dead-letters', subject: found.subject, owner: by, warn: (text) => warnings.push(text) },
+      take,
+    );
   }
 
   private async reload(queue: Queue): Promise<Queue> {

@@ -208,7 +208,7 @@ export class JetStreamChannels implements ChannelSource {
       // Its stream has just been deleted.
       if (!isMissing(error)) throw error;
     }
-    // Consumers that only serve as locks of `nestjs-stan dead-letters` are not readers.
+    // Consumers that only serve as locks of the commands are not readers.
     return found.filter(({ config }) => config.metadata?.[consumerMetadata.lock] === undefined);
   }
 

@@ -90,6 +90,17 @@ contract(
         expect([job.runs, await t.broker.facts.sequences(subject)]).toEqual([[dueAt, dueAt], [1]]);
       });
 
+    t.only('nack', 'starts a job with noOverlap once if two commands ask at the same moment', async () => {
+      const { subject, job, start, admin } = createJob(exclusive);
+      job.work = () => new Promise(() => undefined);
+      await start({ drainTimeoutMs: 1 });
+      const results = await Promise.allSettled([admin.schedules.run({ subject }), admin.schedules.run({ subject })]);
+      expect(results.filter(({ status }) => status === 'rejected')).toMatchObject([
+        { reason: { code: 'STAN_REJECTED' } },
+      ]);
+      expect(await t.broker.facts.sequences(subject)).toEqual([1]);
+    });
+
     t.only('nack', 'redelivers the run of a lost instance only with force', async () => {
       const { subject, job, start, admin, expectListed } = createJob(exclusive);
       const proxy = await startTcpProxy(() => t.broker.port);
@@ -99,10 +110,11 @@ contract(
       await eventually(() => job.runs.length === 1);
       await expect(admin.schedules.run({ subject, force: true })).rejects.toThrow(/has not ended$/);
 
-      proxy.refuse();
-      proxy.cut();
+      // Before the loss, since the only instance of a service gets its unacked events at its start.
       job.work = () => undefined;
       await start();
+      proxy.refuse();
+      proxy.cut();
       await Promise.all([
         expectListed({ lastRun: { state: 'sent', awaitsRedelivery: true } }),
         expect(admin.schedules.run({ subject })).rejects.toThrow('repeat this with force: true'),

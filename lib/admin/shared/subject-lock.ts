@@ -6,43 +6,44 @@ import { nsPerMs } from '../../core/util/clock.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isAlreadyExists } from '../../drivers/jetstream/jetstream-api.js';
 import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
-import type { AdminContext } from '../shared/context.js';
-import { toolPrefix } from '../shared/internal-subscriptions.js';
-import type { BrokerConnection } from '../shared/session.js';
+import type { AdminContext } from './context.js';
+import { toolPrefix } from './internal-subscriptions.js';
+import type { BrokerConnection } from './session.js';
 
 /** How long the lock outlives a killed process. */
 const leaseMs = 10_000;
 const renewEveryMs = 2_000;
 
 /**
- * The client id shared by every command that modifies dead letters. NATS Streaming rejects a second live client with
+ * The client id shared by every command that takes a lock. NATS Streaming rejects a second live client with
  * the same id, so the id acts as a lock per subject.
  */
-function lockingClientId(subject: string): string {
-  return `${toolPrefix}dead-letters-${subject.replace(/[^a-zA-Z0-9_-]/g, '_')}`;
+function lockingClientId({ purpose, subject }: LockRequest): string {
+  return `${toolPrefix}${purpose}-${subject.replace(/[^a-zA-Z0-9_-]/g, '_')}`;
 }
 
 /**
- * Runs `work` under an exclusive lock on the dead letters of a subject. JetStream does not enforce unique client ids,
+ * Runs `work` under an exclusive lock on a subject. JetStream does not enforce unique client ids,
  * so there the lock is a consumer that only one process can create. It expires with its process.
  * @throws AdminError (STAN_LOCKED) if another process holds the lock
  */
 export async function whileLocked<T>(
   { session, hasOwnClientId }: AdminContext,
-  { subject, owner, warn }: LockRequest,
+  request: LockRequest,
   work: (connection: BrokerConnection) => Promise<T>,
 ): Promise<T> {
+  const { purpose, subject, owner, warn } = request;
   const api = await session.jetStreamApi();
   if (api === undefined && !hasOwnClientId) {
-    return session.withClientId(lockingClientId(subject), work).catch((cause: unknown) => {
+    return session.withClientId(lockingClientId(request), work).catch((cause: unknown) => {
       // The original error suggests another client id, which would bypass the lock.
-      throw cause instanceof DuplicateClientIdError ? toLockedError(subject, undefined, cause) : cause;
+      throw cause instanceof DuplicateClientIdError ? toLockedError(request, undefined, cause) : cause;
     });
   }
   const connection = await session.connect();
   const stream = await api?.findStreamName(subject);
   if (api === undefined || stream === undefined) return work(connection);
-  const name = lockingClientId(subject);
+  const name = lockingClientId(request);
   const config = {
     ...({ durable_name: name, ack_policy: 'explicit', deliver_policy: 'new', filter_subject: subject } as const),
     // The consumer receives at most one message and never acks it.
@@ -57,12 +58,12 @@ export async function whileLocked<T>(
   } catch (error) {
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
-      warn(`not locked (${errorText(error)}): make sure that no other command changes these dead letters now`);
+      warn(`not locked (${errorText(error)}): make sure that no other command ${rivals[purpose]} now`);
       return work(connection);
     }
     // The holder may have just finished.
     const holder = await api.consumerInfo(stream, name).catch(() => undefined);
-    throw toLockedError(subject, holder?.config.metadata?.[consumerMetadata.lock], error);
+    throw toLockedError(request, holder?.config.metadata?.[consumerMetadata.lock], error);
   }
   const native = connection.driver.native() as NatsConnection;
   const renewing = setInterval(() => renew(native, api.nextSubject(stream, name)), renewEveryMs);
@@ -74,13 +75,23 @@ export async function whileLocked<T>(
   }
 }
 
+const rivals = { 'dead-letters': 'changes these dead letters', schedules: 'starts this job' };
+
 interface LockRequest {
+  readonly purpose: keyof typeof rivals;
   readonly subject: string;
   readonly owner: string;
   readonly warn: (message: string) => void;
 }
 
-function toLockedError(subject: string, owner: string | undefined, cause: unknown): AdminError {
+function toLockedError({ purpose, subject }: LockRequest, owner: string | undefined, cause: unknown): AdminError {
+  // The job will be running by the time the lock is free, so another attempt is of no use.
+  if (purpose === 'schedules')
+    return new AdminError(
+      'STAN_REJECTED',
+      `"${subject}" has noOverlap, and ${owner ?? 'another command'} is starting a run`,
+      { cause },
+    );
   return new AdminError(
     'STAN_LOCKED',
     `${owner ?? 'another command'} is changing the dead letters of "${subject}": wait until it is done, then check the list again`,
