@@ -88,7 +88,9 @@ describeBrokers(
       await subscribe('differ', { group: 'orders', durable: 'orders', stays: true, maxInFlight: 5 });
       await subscribe('differ', { group: 'orders', durable: 'orders', stays: true, maxInFlight: 6 });
       await subscribe('same', { group: 'orders', durable: 'orders', stays: true });
-      await subscribe('same', { group: 'orders', durable: 'orders', stays: true });
+      const client = await subscribe('same', { group: 'orders', durable: 'orders', stays: true });
+      // The extra member with which an instance widens its window in an outage.
+      await subscribe('same', { group: 'orders', durable: 'orders', stays: true, maxInFlight: 200, client });
       await subscribe('stalled', { durable: 'orders', stays: true, maxInFlight: 2 });
       await publish('stalled', 1);
       expect(await findingsOn(server)).toEqual(['group-without-durable plain orders', 'members-differ differ orders']);
@@ -206,9 +208,12 @@ async function setUp(...args) {
   const server = await startRealServer({ args });
   const publisher = await connectRawClient(server);
 
-  async function subscribe(subject, { group, durable, stays = false, maxInFlight = 100, onMessage = () => undefined }) {
+  async function subscribe(
+    subject,
+    { group, durable, stays = false, maxInFlight = 100, onMessage = () => undefined, client: given },
+  ) {
     // A durable outside of a group belongs to its client id.
-    const client = await connectRawClient(server, group === undefined ? durable : undefined);
+    const client = given ?? (await connectRawClient(server, group === undefined ? durable : undefined));
     const options = client.stan.subscriptionOptions().setMaxInFlight(maxInFlight).setManualAckMode(true);
     options.setDeliverAllAvailable();
     if (durable !== undefined) options.setDurableName(durable);

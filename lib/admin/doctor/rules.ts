@@ -410,7 +410,11 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     description: 'The members of a queue group differ in `maxInFlight` or `ackWaitMs`.',
     check: perSubscription(({ readers }) => {
       const online = readers.filter(({ isOffline }) => !isOffline);
-      const limits = new Set(online.map(({ maxInFlight, ackWaitMs }) => `${maxInFlight} and ${ackWaitMs} ms`));
+      // In an outage, an instance widens its window with larger members.
+      const isExtra = (one: (typeof online)[number]): boolean =>
+        online.some(({ clientId, maxInFlight }) => clientId === one.clientId && maxInFlight < one.maxInFlight);
+      const regular = online.filter((one) => !isExtra(one));
+      const limits = new Set(regular.map(({ maxInFlight, ackWaitMs }) => `${maxInFlight} and ${ackWaitMs} ms`));
       if (limits.size < 2) return undefined;
       return {
         finding: `members have different maxInFlight and ackWaitMs: ${[...limits].join('; ')}`,
