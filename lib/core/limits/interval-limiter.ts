@@ -5,16 +5,17 @@ import type { StanRateLimiter } from '../options/server-and-client.js';
 import type { Clock } from '../util/clock.js';
 
 /**
- * The limiter of `perSecond`. Time is divided into intervals of one run each, and the server's deduplication gives each
- * interval to one instance. An instance that loses an interval reserves the next free one, or the fastest clock would
- * get them all.
+ * The limiter of `perSecond`. Time is divided into intervals, and the server's deduplication gives each interval to one
+ * instance. A run takes the length of one interval from its start, so one that starts in the middle of an interval needs
+ * the next one too. An instance that loses an interval reserves the next free one, or the fastest clock would get them all.
  */
 export class IntervalLimiter implements StanRateLimiter {
   private readonly idPrefix: string;
   private readonly intervalMs: number;
   /** The first interval that this instance has not tried. */
   private next = 0;
-  private reserved = -Infinity;
+  /** The earliest start of the next run. This instance owns the time from then until the interval `next`. */
+  private freeFromMs = -Infinity;
 
   /** @param scope - the subject and, for a limit per key, the key */
   constructor(
@@ -32,32 +33,42 @@ export class IntervalLimiter implements StanRateLimiter {
     const msBeforeNext = await this.reserve();
     // eslint-disable-next-line @typescript-eslint/only-throw-error -- the protocol of StanRateLimiter
     if (msBeforeNext > 0) throw { msBeforeNext };
-    this.reserved = -Infinity;
+    this.freeFromMs = Math.max(this.freeFromMs, this.clock.epochMs() - graceMs) + this.intervalMs;
   }
 
-  /** Resolves with the time until its interval begins, or until it should look for one again. */
+  /** Resolves with the time until its run may start, or until it should look for an interval again. */
   private async reserve(): Promise<number> {
     const { clock, intervalMs } = this;
-    for (let claims = 0; ; claims += 1) {
-      const nowMs = clock.epochMs();
-      // The clock was set back.
-      if (this.next * intervalMs > nowMs + maxAheadMs * 2) [this.next, this.reserved] = [0, -Infinity];
-      const oldest = Math.floor((nowMs - graceMs) / intervalMs);
-      if (this.reserved >= oldest) return this.reserved * intervalMs - nowMs;
-      const interval = Math.max(this.next, oldest);
+    const nowMs = clock.epochMs();
+    // The clock was set back.
+    if (this.next * intervalMs > nowMs + maxAheadMs * 2) [this.next, this.freeFromMs] = [0, -Infinity];
+    // A reservation holds until its time is over, or a busy process would never get to use one.
+    const validMs = graceMs + (this.isReserved() ? intervalMs : 0);
+    if (this.freeFromMs < nowMs - validMs) {
+      const intoIntervalMs = nowMs % intervalMs;
+      this.freeFromMs = intoIntervalMs <= graceMs ? nowMs - intoIntervalMs : nowMs;
+    }
+    for (let claims = 0; !this.isReserved(); claims += 1) {
+      const interval = Math.max(this.next, Math.floor(this.freeFromMs / intervalMs + rounding));
       if (claims === maxClaims || interval * intervalMs > nowMs + maxAheadMs) return intervalMs;
       const isWon = await this.stream.claim(this.idPrefix + String(interval));
       this.next = interval + 1;
-      if (!isWon) continue;
-      this.reserved = interval;
-      // A slow reply must not cost the interval, or nothing would run.
-      return interval * intervalMs - clock.epochMs();
+      if (!isWon) this.freeFromMs = this.next * intervalMs;
     }
+    // A slow reply must not cost the interval, or nothing would run.
+    return this.freeFromMs - clock.epochMs();
+  }
+
+  private isReserved(): boolean {
+    return this.freeFromMs / this.intervalMs + 1 <= this.next + rounding && this.next > 0;
   }
 }
 
-/** Intervals that have just ended are still usable, since timers and replies are late. */
+/** A run may be this late without delaying the next one, since timers and replies are late. */
 const graceMs = 50;
+
+/** The fraction of an interval that covers floating-point errors. */
+const rounding = 0.01;
 
 /** Half of the server's default duplicate window, after which it would give an interval away again. */
 const maxAheadMs = 60_000;

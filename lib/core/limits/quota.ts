@@ -76,8 +76,8 @@ export class Quota implements Limit {
 
   /** Resolves with `undefined` if a point was taken, else with the time to wait. Never rejects. */
   private async consume(): Promise<number | undefined> {
-    const { name, limiter, clock, problems, log } = this.setup;
-    const request = requestPoint(limiter, name);
+    const { name, limiter, clock, problems, log, jitter = defaultJitter } = this.setup;
+    const request = requestPoint(limiter, name, jitter);
     try {
       if (!(await isDoneWithin(responseTimeoutMs, request, realTimeOf(clock))))
         throw new Error(`no response within ${responseTimeoutMs} ms`);
@@ -100,6 +100,8 @@ interface QuotaSetup {
   /** The key in `rateLimiters`, and in the limiter's store. */
   readonly name: string;
   readonly limiter: StanRateLimiter;
+  /** The fraction by which a wait may be longer. 0 for a limiter that reserves a time for each instance. */
+  readonly jitter?: number;
   readonly clock: Clock;
   readonly problems: ProblemRegistry;
   /** Quotas with the same key report one problem between them. */
@@ -117,10 +119,10 @@ const minWaitMs = 5;
 const maxWaitMs = 60_000;
 
 /** Without jitter, the instance nearest to the limiter's store would get every point. */
-const jitter = 0.05;
+const defaultJitter = 0.05;
 
 /** Asks the limiter for a point. Rejects if it fails for another reason than its quota. */
-async function requestPoint(limiter: StanRateLimiter, name: string): Promise<number | undefined> {
+async function requestPoint(limiter: StanRateLimiter, name: string, jitter: number): Promise<number | undefined> {
   try {
     await limiter.consume(name);
     return undefined;

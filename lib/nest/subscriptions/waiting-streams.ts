@@ -77,7 +77,16 @@ export class WaitingStreams {
     const limiter = new IntervalLimiter(stream, clock, perSecond, [handler.subject, ...key]);
     const { problems } = this;
     const owner = toProblemOwner(handler);
-    return new Quota({ name: handler.subject, limiter, clock, problems, problemKey: handler, owner, log: events.log });
+    return new Quota({
+      name: handler.subject,
+      limiter,
+      jitter: 0,
+      clock,
+      problems,
+      problemKey: handler,
+      owner,
+      log: events.log,
+    });
   }
 
   /**

@@ -37,6 +37,13 @@ describe('the limiter of perSecond', () => {
     expect(await run(20)).toEqual([before + 1]);
   });
 
+  it.each([1, 2])('keeps a whole interval between the runs of %i instances after an idle period', async (count) => {
+    const { time, run } = createInstances(...Array.from({ length: count }, () => 0));
+    const total = async (ms: number) => (await run(ms)).reduce((sum, runs) => sum + runs);
+    time.nowMs += 80;
+    expect([await total(100), await total(30)]).toEqual([1, 2]);
+  });
+
   it('continues after the clock was set back by an hour', async () => {
     const { time, run } = createInstances(0);
     const [before = 0] = await run(1_000);
