@@ -13,6 +13,7 @@ export { StanEventPattern, STAN_TRANSPORT } from './nest/stan-event-pattern.js';
 export { StanParked } from './nest/stan-parked.js';
 export type { StanParkedQuery } from './nest/stan-parked.js';
 export { NonRetriableException, RetryLaterException } from './nest/handlers/exceptions.js';
+export type { RetryLaterOptions } from './nest/handlers/exceptions.js';
 export { StanHealthIndicator } from './nest/health/stan-health.indicator.js';
 export type { StanHealthOptions, StanHealthResult, StanHealthSource } from './nest/health/stan-health.indicator.js';
 export type {

@@ -14,6 +14,18 @@ export default [
     rows: [{ metric: 'p50Ms' }, { metric: 'maxMs', atMost: 1_000 }],
     setup: call('isolation', { backlog: 5_000 }),
   },
+  ...[1_000, 10_000, 100_000].map((backlog) => ({
+    ...common,
+    name: `jetstream/limits/key-backlog-${backlog}`,
+    title: `another key behind ${backlog.toLocaleString('en')} events of one key`,
+    rows: [
+      { metric: 'firstMs' },
+      { metric: 'laterMs', atMost: 1_000 },
+      { metric: 'perSecond', atLeast: 9 },
+      { metric: 'redeliveriesPerSecond', atMost: 25 },
+    ],
+    setup: call('keyBacklog', { backlog }),
+  })),
   ...[5, 100].flatMap((perSecond) =>
     ['rateLimit', 'perKey'].map((option) => ({
       ...common,

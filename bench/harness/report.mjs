@@ -14,6 +14,9 @@ const units = {
   p50Ms: 'ms, p50',
   p99Ms: 'ms, p99',
   maxMs: 'ms, longest',
+  firstMs: 'ms, right behind the backlog',
+  laterMs: 'ms, longest afterwards',
+  redeliveriesPerSecond: 'redeliveries/s',
   busiestSecond: 'runs, busiest second',
   megabytes: 'MB',
 };

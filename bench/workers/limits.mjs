@@ -25,6 +25,51 @@ export async function isolation({ url, backlog }) {
   return { p50Ms: waits[count / 2], maxMs: waits.at(-1) };
 }
 
+/** One customer's import is stored while the service is down, and another customer's event right behind it. */
+export async function keyBacklog({ url, backlog }) {
+  const service = uniqueName();
+  const publisher = new ClientStan({ servers: url, driver: jetstream(), clientId: `${service}-import` });
+  const emit = (customer) => publisher.emitAsync(service, { customer });
+  for (let sent = 0; sent < backlog; sent += 1_000)
+    await Promise.all(Array.from({ length: 1_000 }, () => emit('large')));
+  await emit('first');
+  const startedAtMs = new Map();
+  let runs = 0;
+  let firstRunAtMs;
+  const handle = ({ customer }) => {
+    startedAtMs.set(customer, performance.now());
+    firstRunAtMs ??= performance.now();
+    runs += customer === 'large' ? 1 : 0;
+    return sleep(20);
+  };
+  const waitFor = async (customer) => {
+    while (!startedAtMs.has(customer)) await sleep(10);
+    return startedAtMs.get(customer);
+  };
+  const options = { perKey: { key, concurrency: 4, perSecond: 10 }, backoffMs: [60_000] };
+  await start(url, options, handle, service);
+  const firstMs = (await waitFor('first')) - firstRunAtMs;
+
+  const countDeliveries = async () => {
+    const request = async (subject) => (await publisher.unwrap().request(`$JS.API.${subject}`)).json();
+    const { consumers } = await request(`CONSUMER.LIST.${service}`);
+    return consumers[0].delivered.consumer_seq;
+  };
+  // By then the events that were sent back have begun to return.
+  await sleep(30_000);
+  const before = { runs, deliveries: await countDeliveries(), atMs: performance.now() };
+  let laterMs = 0;
+  for (let index = 0; index < 20; index += 1) {
+    const fromMs = performance.now();
+    await emit(`later-${index}`);
+    laterMs = Math.max(laterMs, (await waitFor(`later-${index}`)) - fromMs);
+    await sleep(450);
+  }
+  const seconds = (performance.now() - before.atMs) / 1_000;
+  const redeliveriesPerSecond = ((await countDeliveries()) - before.deliveries - 20) / seconds;
+  return { firstMs, laterMs, perSecond: (runs - before.runs) / seconds, redeliveriesPerSecond };
+}
+
 export async function rate({ url, option, perSecond }) {
   const times = [];
   const options = option === 'perKey' ? { perKey: { key, perSecond } } : { rateLimit: { perSecond } };
@@ -39,8 +84,7 @@ export async function rate({ url, option, perSecond }) {
   };
 }
 
-async function start(url, options, handle) {
-  const service = uniqueName();
+async function start(url, options, handle, service = uniqueName()) {
   class Listener {
     async on(data) {
       await handle(data);

@@ -12,7 +12,10 @@ import { FakeMessage } from './fake-driver.js';
 /** Thrown by a test's handler; the harness classifies by it. */
 export class FinalFailure extends Error {}
 export class LaterFailure extends Error {
-  constructor(readonly delayMs: number) {
+  constructor(
+    readonly delayMs: number,
+    readonly throttle = false,
+  ) {
     super(`later, in ${String(delayMs)} ms`);
   }
 }
@@ -70,6 +73,7 @@ export class PipelineHarness {
       classifier: {
         isFinal: (error) => error instanceof FinalFailure,
         retryLaterMs: (error) => (error instanceof LaterFailure ? error.delayMs : undefined),
+        throttles: (error) => error instanceof LaterFailure && error.throttle,
       },
       storeDeadLetter: async (_subject, deadLetter) => {
         if (this.deadLetterFailure !== undefined) throw this.deadLetterFailure;

@@ -17,8 +17,11 @@ export class AckWaits {
   private readonly extensions: PeriodicTask;
   /** The time of the socket read that is being dispatched. */
   private readAtMs: number | undefined = undefined;
+  private lastReadAtMs = -Infinity;
   /** The last event of that read whose handler finished synchronously. */
   private lastOfRead: TrackedEvent | undefined = undefined;
+  /** The events that the last round of extensions has left out. */
+  private shared: ReadonlySet<TrackedEvent> = new Set();
   private slowestRunMs = 0;
   private readonly warnings = new WarningFilter();
   private orderWarnedAtMs = -Infinity;
@@ -26,17 +29,25 @@ export class AckWaits {
   constructor(
     private readonly setup: DeliveryPipelineSetup,
     private readonly table: EventTable,
-    /** See `Limit.mayOutlastAckWait`. */
-    private readonly mayOutlastAckWait: () => boolean,
+    private readonly scheduler: {
+      /** See `Limit.mayOutlastAckWait`. */
+      mayOutlastAckWait(): boolean;
+      /** Returns the events whose ack wait should run out, so that another instance can take them. */
+      shareBacklog(): ReadonlySet<TrackedEvent>;
+    },
   ) {
     const intervalMs = setup.options.ackWaitMs / extensionsPerAckWait;
     this.extensions = new PeriodicTask({ clock: setup.clock, intervalMs, run: () => this.extendAll() });
   }
 
+  get lastArrivalMs(): number {
+    return this.lastReadAtMs;
+  }
+
   /** All events of one socket read arrive at the same time, including those that wait behind synchronous handlers. */
   arrivalMs(): number {
     if (this.readAtMs === undefined) {
-      this.readAtMs = this.setup.clock.nowMs();
+      this.lastReadAtMs = this.readAtMs = this.setup.clock.nowMs();
       queueMicrotask(this.endRead);
     }
     return this.readAtMs;
@@ -44,7 +55,11 @@ export class AckWaits {
 
   /** Whether a queued event may start now. */
   leavesTimeToStart(event: TrackedEvent, nowMs: number): boolean {
-    return event.ackWaitLeftMs(nowMs) > this.getReserveMs(event, nowMs);
+    return event.ackWaitLeftMs(nowMs) > this.getReserveMs(event, nowMs) && !this.isRetired(event);
+  }
+
+  isRetired({ message }: TrackedEvent): boolean {
+    return this.setup.isRetired?.(message) === true;
   }
 
   /** Call it when a queued event starts. */
@@ -52,8 +67,7 @@ export class AckWaits {
     const { options } = this.setup;
     const { pending } = event;
     const hasWaited = event.ackWaitLeftMs(nowMs) < options.ackWaitMs * (1 - margin / 2);
-    if (hasWaited && this.isAtRisk(event, nowMs) && pending?.message.restartAckWait?.() === true)
-      pending.extended(nowMs);
+    if (hasWaited && isSharedGroup(options) && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
   }
 
   /**
@@ -71,6 +85,13 @@ export class AckWaits {
     if (!event.isSettled() && this.isExtended(event)) this.extensions.start();
   }
 
+  /** Call it when a limit begins to outlast the ack wait, since the events that are waiting may have little of it left. */
+  extendNow(): void {
+    if (this.extensions.isStarted || !this.scheduler.mayOutlastAckWait()) return;
+    this.extensions.start();
+    void this.extensions.runNow();
+  }
+
   close(): void {
     this.extensions.stop();
   }
@@ -83,11 +104,11 @@ export class AckWaits {
       this.lastOfRead = event;
       return;
     }
-    const { ackWaitMs } = this.setup.options;
+    const { ackWaitMs, singleActive } = this.setup.options;
     const nowMs = this.setup.clock.nowMs();
     const tookMs = ackWaitMs - event.ackWaitLeftMs(nowMs);
     if (tookMs <= ackWaitMs * nearAckWait) return;
-    if (tookMs <= ackWaitMs || event.message.release === undefined) this.warnOnce(event.message, tookMs);
+    if (tookMs <= ackWaitMs || singleActive !== true) this.warnOnce(event.message, tookMs);
     // Once for all handlers that were running during the same stall.
     else if (nowMs - tookMs >= this.orderWarnedAtMs) {
       this.orderWarnedAtMs = nowMs;
@@ -100,7 +121,10 @@ export class AckWaits {
   }
 
   private isExtended({ pending }: TrackedEvent): boolean {
-    return pending?.message.extend !== undefined && (this.setup.extendsAckWait === true || this.mayOutlastAckWait());
+    return (
+      pending?.message.extend !== undefined &&
+      (this.setup.extendsAckWait === true || this.scheduler.mayOutlastAckWait())
+    );
   }
 
   /** The failure policy has found that a retry fits if it starts on time. An extended ack wait does not run out. */
@@ -108,16 +132,19 @@ export class AckWaits {
     const { options } = this.setup;
     const { tries, dueAtMs } = event;
     const isTimelyRetry = tries > 0 && nowMs - dueAtMs < (options.ackWaitMs * margin) / 2;
-    return !isTimelyRetry && !this.isExtended(event) && isSharedGroup(options);
+    return !isTimelyRetry && (!this.isExtended(event) || this.shared.has(event)) && isSharedGroup(options);
   }
 
   private getReserveMs(event: TrackedEvent, nowMs: number): number {
-    const { ackWaitMs } = this.setup.options;
+    const { ackWaitMs, singleActive } = this.setup.options;
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
-    if (event.message.release !== undefined) return ackWaitMs / extensionsPerAckWait;
+    if (singleActive === true) return ackWaitMs / extensionsPerAckWait;
     if (!this.isAtRisk(event, nowMs)) return 0;
-    const runMs = event.pending?.message.restartAckWait === undefined ? this.slowestRunMs : 0;
-    return Math.min(runMs + ackWaitMs * margin, ackWaitMs * (1 - margin));
+    const marginMs = ackWaitMs * margin;
+    const message = event.pending?.message;
+    if (message?.restartAckWait !== undefined) return marginMs;
+    const lostMs = message?.redelivered === true ? Math.min(lostInHandoverMs, ackWaitMs / 4) : 0;
+    return Math.min(this.slowestRunMs + Math.max(marginMs, lostMs), ackWaitMs - marginMs);
   }
 
   private warn(message: DriverMessage, tookMs: number, more?: { readonly orderAtRisk: true }): void {
@@ -132,18 +159,22 @@ export class AckWaits {
     if (event !== undefined) this.check(event);
   };
 
-  /** Waiting events are included, or the server could redeliver them to another process before they start. */
   private extendAll(): void {
+    this.shared = this.scheduler.shareBacklog();
     const nowMs = this.setup.clock.nowMs();
     const open = this.table.listHere().filter((event) => !event.isSettled() && this.isExtended(event));
     if (open.length === 0) this.extensions.stop();
-    for (const { pending } of open) {
+    for (const event of open) {
+      const { pending } = event;
       // Once its ack wait is over, another member may have the event.
-      if (pending === undefined || pending.ackDeadlineMs <= nowMs) continue;
+      if (pending === undefined || pending.ackDeadlineMs <= nowMs || this.shared.has(event)) continue;
       void pending.message.extend?.().then((isExtended) => isExtended && pending.extended(nowMs));
     }
   }
 }
+
+/** How long after the end of the ack wait a redelivery may take to arrive. */
+export const redeliveryDelayMs = 500;
 
 /** Three extensions per ack wait tolerate the loss of two. */
 const extensionsPerAckWait = 3;
@@ -153,6 +184,9 @@ const nearAckWait = 0.8;
 
 /** The fraction of an ack wait that is allowed for the network and for pauses of the process. */
 const margin = 0.1;
+
+/** STAN starts the ack wait of an event from a leaving member 1.1 s before it redelivers the event [STAN-QUEUE-3]. */
+const lostInHandoverMs = 1_250;
 
 /** A slow run counts half as much 23 runs later. */
 const decayPerRun = 0.97;

@@ -13,7 +13,7 @@ import { isValidatorError } from '../errors/validator-errors.js';
  */
 export type ClassifiedFailure =
   | { readonly kind: 'undecodable' | 'storeUnavailable' | 'final' | 'retriable' }
-  | { readonly kind: 'deferred'; readonly afterMs: number; readonly isUncounted?: true };
+  | { readonly kind: 'deferred'; readonly afterMs: number; readonly isUncounted?: true; readonly throttles?: true };
 
 /**
  * Classifies a failure. The result of an exception filter or interceptor takes precedence. If it implies nothing about
@@ -50,6 +50,8 @@ export interface FailureClassifier {
   retryLaterMs(error: unknown): number | undefined;
   /** Whether the handler says that this wait is no attempt. */
   isUncounted?(error: unknown): boolean;
+  /** Whether the handler says that its other events must wait too. */
+  throttles?(error: unknown): boolean;
 }
 
 /**
@@ -65,7 +67,9 @@ function classifyError(error: unknown, classifier: FailureClassifier): Classifie
   if (tryInspect(() => classifier.isFinal(error)) === true) return { kind: 'final' };
   const afterMs = tryInspect(() => classifier.retryLaterMs(error));
   const isUncounted = tryInspect(() => classifier.isUncounted?.(error)) === true;
-  if (afterMs !== undefined) return { kind: 'deferred', afterMs, ...(isUncounted && { isUncounted }) };
+  const throttles = tryInspect(() => classifier.throttles?.(error)) === true;
+  if (afterMs !== undefined)
+    return { kind: 'deferred', afterMs, ...(isUncounted && { isUncounted }), ...(throttles && { throttles }) };
   return isStoreUnavailable(error) ? { kind: 'storeUnavailable' } : undefined;
 }
 

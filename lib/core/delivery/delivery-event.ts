@@ -222,6 +222,11 @@ export interface DeliveryPipelineSetup {
   readonly onAckDropped?: (message: DriverMessage) => void;
   /** With `sparesOutages`, called after each failure that leaves an event for redelivery. */
   readonly onFailureLeft?: () => void;
-  /** Called before the first run here of an event that may have crashed earlier processes. Never throws. */
-  readonly onCrashSuspect?: (message: DriverMessage) => void;
+  /** Whether the server is about to give a message to another member, so that its event must not start here. */
+  readonly isRetired?: (message: DriverMessage) => boolean;
+  /**
+   * Called before the first run here of an event whose earlier deliveries this process cannot explain. Never throws.
+   * @param isCrashSuspect - false if a backlog or a deploy may explain them
+   */
+  readonly onRepeatedDelivery?: (message: DriverMessage, isCrashSuspect: boolean) => void;
 }

@@ -36,7 +36,10 @@ export class DeliveryPipeline {
     this.setup = setup;
     this.table = new EventTable(owner, clock, tableCapacity + options.maxInFlight);
     this.guard = new RedeliveryGuard(options, clock);
-    this.ackWaits = new AckWaits(setup, this.table, () => this.scheduler.mayOutlastAckWait());
+    this.ackWaits = new AckWaits(setup, this.table, {
+      mayOutlastAckWait: () => this.scheduler.mayOutlastAckWait(),
+      shareBacklog: () => this.scheduler.shareBacklog(),
+    });
     this.scheduler = new Scheduler(setup, this.table, this.ackWaits, {
       runsHandler: ({ source, message }) =>
         source.kind !== 'delivered' || this.runner.findRequest(message) === undefined,
@@ -44,10 +47,17 @@ export class DeliveryPipeline {
       run: (event) => this.runner.start(event),
       onExpired: (message) => this.skip(message, 'expired'),
     });
-    const failures = new FailureHandler(setup, (event) => {
-      this.table.remember(event);
-      this.stalls.recordFailure(event);
-    });
+    const failures = new FailureHandler(
+      setup,
+      (event) => {
+        this.table.remember(event);
+        this.stalls.recordFailure(event);
+      },
+      (event, delayMs) => {
+        this.scheduler.throttle(event, delayMs);
+        this.ackWaits.extendNow();
+      },
+    );
     this.runner = new Runner(setup, this.scheduler, failures, this.ackWaits);
     this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }
@@ -172,6 +182,13 @@ export class DeliveryPipeline {
     return this.table.mayAck(sequence);
   }
 
+  /** Returns a check of whether all events that are running or await a manual ack now have ceased to. */
+  watchStarted(): () => boolean {
+    const isStarted = ({ state }: TrackedEvent): boolean => state === 'running' || state === 'awaitingAck';
+    let started = [...this.table.listHere(), ...this.table.listUnacked()].filter(isStarted);
+    return () => (started = started.filter(isStarted)).length === 0;
+  }
+
   /** See `EventTable`. */
   whenAcked(): Promise<void> {
     return this.table.whenAcked();
@@ -182,7 +199,6 @@ export class DeliveryPipeline {
     const { failure } = event;
     if (failure === undefined || this.runner.findRequest(message) !== undefined) return 0;
     const nowMs = this.setup.clock.nowMs();
-    event.expectRedelivery(nowMs);
     const delayMs = Math.max(0, (failure.notBeforeMs ?? 0) - nowMs);
     if (failure.givenUp !== undefined) this.skip(message, 'givenUp', failure.givenUp);
     else if (leavesTimeToRun(delayMs, this.setup.options.ackWaitMs)) return delayMs;
@@ -191,6 +207,7 @@ export class DeliveryPipeline {
       if (message.retryAfter !== undefined) event.discount();
       this.skip(message, 'tooEarly');
     }
+    event.expectRedelivery(nowMs);
     return undefined;
   }
 

@@ -61,11 +61,20 @@ export class EventTable {
   /** Keeps the record of an event that will leave without an ack. */
   remember(event: TrackedEvent): void {
     this.unsettled.add(event);
+    if (this.unsettled.size <= this.capacity) return;
+    // Several at once, since each iteration of a set first skips its deleted entries.
     for (const oldest of this.unsettled) {
-      if (this.unsettled.size <= this.capacity) return;
+      if (this.unsettled.size <= Math.ceil(this.capacity * 0.99)) return;
       this.unsettled.delete(oldest);
       if (!oldest.isHere) this.removeFromIndex(oldest);
     }
+  }
+
+  /** Call it instead of `update()` for an event that has left, and whose record is of no use. */
+  forget(event: TrackedEvent): void {
+    this.unsettled.delete(event);
+    this.displaced.delete(event);
+    this.removeFromIndex(event);
   }
 
   /** Whether this process may still ack the server's message: it is here, or the app acks it manually. */

@@ -38,6 +38,8 @@ export class FailureHandler {
     private readonly setup: DeliveryPipelineSetup,
     /** Called when a failed delivery has been recorded. */
     private readonly onFailed: (event: TrackedEvent) => void,
+    /** Called before the failed run frees its slot. */
+    private readonly onThrottle: (event: TrackedEvent, delayMs: number) => void,
   ) {
     const { options, clock } = setup;
     this.outages = options.sparesOutages === true ? new OutageDetector(options, () => clock.nowMs()) : undefined;
@@ -59,12 +61,14 @@ export class FailureHandler {
 
   private async handlerFailed(run: Run, error: unknown, failureContext: FailureContext): Promise<number | undefined> {
     const { event, replacedErrors: replaced } = run;
+    const { options, classifier } = this.setup;
+    const classified = classifyFailure({ error, replaced }, classifier);
+    if (classified.kind === 'deferred' && classified.throttles === true) this.onThrottle(event, classified.afterMs);
     if (event.isSettled()) {
       this.report(run, error, event.message.redeliveryCount + 1, 'lost');
       return undefined;
     }
     const { message } = event;
-    const { options, classifier } = this.setup;
     if (run.isAborted) {
       // The transport has stopped waiting, so the failure is not the event's fault.
       if (isSharedGroup(options)) message.retryAfter?.(0);
@@ -72,7 +76,6 @@ export class FailureHandler {
       return undefined;
     }
     const deliveries = this.countDeliveries(event);
-    const classified = classifyFailure({ error, replaced }, classifier);
     const { kind } = classified;
     const isUncounted = classified.kind === 'deferred' && classified.isUncounted === true;
     const failed = {

@@ -1,4 +1,5 @@
 import { maxTimerMs } from '../options/bounds.js';
+import { redeliveryDelayMs } from './ack-waits.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
 import { redeliveryTimeoutMs } from './tracked-event.js';
@@ -51,7 +52,7 @@ export class Lanes {
     else {
       stopWaiting(entry);
       entry.notBeforeMs = notBeforeMs;
-      this.startHead(entry.lane);
+      this.arrived(entry);
     }
   }
 
@@ -75,6 +76,10 @@ export class Lanes {
       return;
     }
     entry.hasBegun = false;
+    if (hasExpired(event)) {
+      this.awaitExpired(entry);
+      return;
+    }
     const timeoutMs = redeliveryTimeoutMs(this.setup.ackWaitMs, event.failure?.deferMs);
     this.giveUpAfter(entry, Math.min(timeoutMs, maxTimerMs), () => this.remove(event));
   }
@@ -82,7 +87,10 @@ export class Lanes {
   /** An event's ack wait has restarted, which the head of a lane may be waiting for. */
   renewed(event: TrackedEvent): void {
     const entry = this.entries.get(event);
-    if (entry?.cancelTimeout !== undefined) this.startHead(entry.lane);
+    // The confirmation of an in-progress ack may arrive after the event has left.
+    if (entry === undefined || !event.isHere) return;
+    stopWaiting(entry);
+    this.arrived(entry);
   }
 
   /** Its lane stops waiting for an event. */
@@ -115,31 +123,60 @@ export class Lanes {
 
   /** Inserts an event in stored order, but never ahead of one that has begun. */
   private insert(key: string, event: TrackedEvent, notBeforeMs: number): void {
-    const lane = this.lanes.get(key) ?? { key, head: undefined, tail: undefined };
+    const lane = this.lanes.get(key) ?? { key, head: undefined, tail: undefined, lastArrivalMs: -Infinity };
     this.lanes.set(key, lane);
     let previous = lane.tail;
     while (previous?.hasBegun === false && byTime(previous.event, event) > 0) previous = previous.previous;
     const next = previous === undefined ? lane.head : previous.next;
-    const entry = { lane, event, notBeforeMs, hasBegun: false, previous, next, cancelTimeout: undefined };
+    const entry = {
+      lane,
+      event,
+      notBeforeMs,
+      hasBegun: false,
+      previous,
+      next,
+      cancelTimeout: undefined,
+      timeoutAtMs: Infinity,
+    };
     link(lane, previous, entry);
     link(lane, entry, next);
     this.entries.set(event, entry);
-    if (previous !== undefined) return;
-    if (next?.event.isHere === true) stopWaiting(next);
+    if (previous === undefined && next?.event.isHere === true) stopWaiting(next);
+    this.arrived(entry);
+  }
+
+  private arrived({ lane, event }: LaneEntry): void {
+    if (event.source.kind === 'delivered') lane.lastArrivalMs = Math.max(lane.lastArrivalMs, event.arrivedAtMs);
     this.startHead(lane);
   }
 
   private startHead({ key, head }: Lane): void {
     if (head === undefined) this.lanes.delete(key);
-    else if (head.hasBegun || !head.event.isHere) return;
-    else if (this.setup.isInTime(head.event)) {
+    else if (head.hasBegun) return;
+    else if (head.event.isHere && this.setup.isInTime(head.event)) {
       stopWaiting(head);
       head.hasBegun = true;
       this.begin(head.event, head.notBeforeMs);
-    } else if (head.cancelTimeout === undefined) {
-      // The server is about to redeliver it, here or to another member.
-      this.giveUpAfter(head, this.setup.ackWaitMs, () => this.setup.expire(head.event));
-    }
+    } else if (hasExpired(head.event)) this.awaitExpired(head);
+  }
+
+  /**
+   * The server redelivers the event when its ack wait ends, here or to another member. It sends that before later events,
+   * so if another event of the lane has arrived since, this one has gone elsewhere. Otherwise the connection may be down.
+   */
+  private awaitExpired(entry: LaneEntry): void {
+    const { clock, ackWaitMs, isSharedGroup, expire } = this.setup;
+    const { event, lane } = entry;
+    const nowMs = clock.nowMs();
+    const deadlineMs = event.pending?.ackDeadlineMs ?? nowMs;
+    const isOvertaken =
+      isSharedGroup && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
+    const timeoutAtMs = deadlineMs + (isOvertaken ? Math.min(redeliveryDelayMs, ackWaitMs) : ackWaitMs);
+    if (timeoutAtMs >= entry.timeoutAtMs) return;
+    stopWaiting(entry);
+    entry.timeoutAtMs = timeoutAtMs;
+    const timeoutMs = Math.min(Math.max(0, timeoutAtMs - nowMs), maxTimerMs);
+    this.giveUpAfter(entry, timeoutMs, () => (event.isHere ? expire(event) : this.remove(event)));
   }
 
   private begin(event: TrackedEvent, notBeforeMs: number): void {
@@ -168,6 +205,7 @@ export class Lanes {
 }
 
 interface LanesSetup extends LaneReaderSetup {
+  readonly isSharedGroup: boolean;
   /** Whether enough ack wait is left to start an event. */
   readonly isInTime: (event: TrackedEvent) => boolean;
   /** Queues an event for a slot, after a delay. */
@@ -181,6 +219,8 @@ interface Lane {
   readonly key: string;
   head: LaneEntry | undefined;
   tail: LaneEntry | undefined;
+  /** When the server last delivered one of them. */
+  lastArrivalMs: number;
 }
 
 interface LaneEntry {
@@ -194,6 +234,13 @@ interface LaneEntry {
   next: LaneEntry | undefined;
   /** Set while the lane waits for its redelivery. */
   cancelTimeout: (() => void) | undefined;
+  /** When the wait for an expired event ends. */
+  timeoutAtMs: number;
+}
+
+/** For an event that cannot start: whether it waits for a redelivery without having run in its last delivery. */
+function hasExpired({ tries, pending }: TrackedEvent): boolean {
+  return tries === 0 && pending !== undefined;
 }
 
 function link(lane: Lane, first: LaneEntry | undefined, second: LaneEntry | undefined): void {
@@ -206,6 +253,7 @@ function link(lane: Lane, first: LaneEntry | undefined, second: LaneEntry | unde
 function stopWaiting(entry: LaneEntry): void {
   entry.cancelTimeout?.();
   entry.cancelTimeout = undefined;
+  entry.timeoutAtMs = Infinity;
 }
 
 /** Compares timestamps first, because a server that lost its store gives low sequences to newer events. */

@@ -22,7 +22,8 @@ export class Runner implements RunHost {
   private readonly watched = new Map<Run, number>();
   /** Each run gets its own child of this async context, so `enterWith()` cannot leak between events. */
   private readonly context = new AsyncResource('StanSubscription', manualDestroy);
-  private crashSuspectCount = 0;
+  private repeatedCount = 0;
+  private hasRunNewEvent = false;
 
   constructor(
     private readonly setup: DeliveryPipelineSetup,
@@ -82,7 +83,9 @@ export class Runner implements RunHost {
     const { event } = run;
     if (event.source.kind === 'delivered') {
       if (this.deadLetterIfRequested(run)) return;
-      if (event.message.redeliveryCount >= crashSuspectDeliveries) this.reportCrashSuspect(event);
+      const { redeliveryCount } = event.message;
+      if (redeliveryCount === 0) this.hasRunNewEvent = true;
+      else if (redeliveryCount >= crashSuspectDeliveries) this.reportRepeatedDelivery(event);
     }
     let data: unknown;
     try {
@@ -167,7 +170,7 @@ export class Runner implements RunHost {
   }
 
   /** A crash leaves no failure behind. Limited to one window of events, as each restart begins the count anew. */
-  private reportCrashSuspect({ message, tries, renewals, failure, unackedSinceMs, stored }: TrackedEvent): void {
+  private reportRepeatedDelivery({ message, tries, renewals, failure, unackedSinceMs, stored }: TrackedEvent): void {
     const explained = Math.max(renewals, stored?.deliveries ?? 0);
     if (tries > 1 || message.redeliveryCount - explained < crashSuspectDeliveries) return;
     // Any instance may have sent the event back to the server.
@@ -175,9 +178,10 @@ export class Runner implements RunHost {
     // With `backoffMs`, the earlier deliveries have usually failed in another instance or before a deploy.
     if (message.redeliveryCount <= (this.setup.options.backoffMs?.length ?? 0)) return;
     const hasRunHere = failure !== undefined || unackedSinceMs !== undefined;
-    if (hasRunHere || this.crashSuspectCount >= this.setup.options.maxInFlight) return;
-    this.crashSuspectCount += 1;
-    this.setup.onCrashSuspect?.(message);
+    if (hasRunHere || this.repeatedCount >= this.setup.options.maxInFlight) return;
+    this.repeatedCount += 1;
+    // Waiting and handovers cause redeliveries too. After a crash, the unacked events come before new ones.
+    this.setup.onRepeatedDelivery?.(message, !this.hasRunNewEvent && !this.scheduler.canQueue());
   }
 
   private emitHandled(run: Run): void {

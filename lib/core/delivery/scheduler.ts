@@ -1,14 +1,17 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { LimitUser } from '../limits/limit.js';
+import { LimitChain } from '../limits/limit-chain.js';
 import { isSharedGroup } from '../options/shared-group.js';
 import { setImmediate } from '../util/clock.js';
 import { Fifo } from '../util/fifo.js';
 import { IdleSignal } from '../util/synchronization.js';
+import { redeliveryDelayMs } from './ack-waits.js';
 import type { AckWaits } from './ack-waits.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
 import type { EventTable } from './event-table.js';
-import { KeyQueues } from './key-queues.js';
+import { KeyQueues, maySendBack } from './key-queues.js';
 import { byTime, Lanes } from './lanes.js';
+import { redeliveryTimeoutMs } from './tracked-event.js';
 import type { TrackedEvent } from './tracked-event.js';
 
 /**
@@ -26,10 +29,7 @@ export class Scheduler implements LimitUser {
   private readonly readyAgain = new Set<TrackedEvent>();
   /** The cancel function of each timer: of a held event, or of the first ready one while it waits for its redelivery. */
   private readonly timers = new Map<TrackedEvent, () => void>();
-  /** How many of the limits have allowed the next start. */
-  private takenCount = 0;
-  /** The runs that have yet to release what they took from the limits. */
-  private readonly holdingLimits = new Set<TrackedEvent>();
+  private readonly limits: LimitChain;
   private running = 0;
   /** The runs that have ended in the current and in the previous period of `soonMs`. */
   private readonly finished = { current: 0, previous: 0, sinceMs: 0 };
@@ -37,6 +37,8 @@ export class Scheduler implements LimitUser {
   private burstLimit = maxBurst;
   private isNextBurstScheduled = false;
   private isStarting = false;
+  /** See `waitForRedelivery()`. */
+  private unorderedUntilMs = -Infinity;
   private state: 'open' | 'paused' | 'stopped' = 'open';
   private readonly idle = new IdleSignal(() => !this.isBusy());
 
@@ -47,6 +49,7 @@ export class Scheduler implements LimitUser {
     private readonly host: SchedulerHost,
   ) {
     const { lane, perKey, maxInFlight, ackWaitMs } = setup.options;
+    this.limits = new LimitChain(setup.limits ?? [], this, setup.clock);
     if (perKey !== undefined)
       this.keys = new KeyQueues({
         perKey,
@@ -56,7 +59,8 @@ export class Scheduler implements LimitUser {
         decode: host.decode,
         createRate: setup.createKeyRate,
         offer: (event) => this.makeReady(event),
-        leave: (event) => this.leave(event),
+        withdraw: (event) => this.withdraw(new Set([event])),
+        leave: (event) => this.sentBack(event),
       });
     if (lane === undefined) return;
     this.lanes = new Lanes({
@@ -64,6 +68,7 @@ export class Scheduler implements LimitUser {
       ackWaitMs,
       clock: setup.clock,
       decode: host.decode,
+      isSharedGroup: isSharedGroup(setup.options),
       isInTime: (event) => ackWaits.leavesTimeToStart(event, setup.clock.nowMs()),
       begin: (event, afterMs) => this.enqueue(event, afterMs),
       expire: (event) => this.expire(event),
@@ -81,7 +86,13 @@ export class Scheduler implements LimitUser {
 
   /** See `Limit.mayOutlastAckWait`. The queue of a key counts as such a limit. */
   mayOutlastAckWait(): boolean {
-    return this.keys !== undefined || this.setup.limits?.some((limit) => limit.mayOutlastAckWait) === true;
+    return this.keys !== undefined || this.limits.mayOutlastAckWait;
+  }
+
+  /** Whether events may have to wait before their first run. */
+  canQueue(): boolean {
+    const { concurrency, maxInFlight } = this.setup.options;
+    return concurrency < maxInFlight || !this.limits.isEmpty || (this.lanes ?? this.keys) !== undefined;
   }
 
   heldCount(): number {
@@ -93,7 +104,7 @@ export class Scheduler implements LimitUser {
    * queues adds one, or a few events that fail slowly would keep all others out.
    */
   demand(): number {
-    const { clock, options, limits = [] } = this.setup;
+    const { clock, options } = this.setup;
     const { finished, ready, readyAgain } = this;
     const elapsedMs = clock.nowMs() - finished.sinceMs;
     if (elapsedMs >= soonMs) {
@@ -101,7 +112,7 @@ export class Scheduler implements LimitUser {
       finished.current = 0;
       finished.sinceMs += elapsedMs;
     }
-    const free = limits.reduce((count, { burst }) => Math.min(count, burst), options.concurrency - this.running);
+    const free = Math.min(this.limits.burst, options.concurrency - this.running);
     const untried = ready.size - readyAgain.size;
     return (untried > 0 ? -untried : free) + readyAgain.size + Math.max(finished.current, finished.previous);
   }
@@ -112,7 +123,7 @@ export class Scheduler implements LimitUser {
     else if (this.lanes !== undefined) this.lanes.arrive(event, afterMs);
     else if (this.keys !== undefined) this.enqueue(event, afterMs);
     // Hot path: an event that has just arrived has its whole ack wait, so the clock is not read.
-    else if (afterMs === 0 && this.ready.size === 0 && this.hasFreeSlot() && this.takeLimits(event)) this.start(event);
+    else if (afterMs === 0 && this.isNext(event) && this.hasFreeSlot() && this.takeLimits(event)) this.start(event);
     else this.enqueue(event, afterMs);
   }
 
@@ -125,7 +136,8 @@ export class Scheduler implements LimitUser {
   /** Frees the slot of a finished run, and its lane unless the event is held for a retry. */
   ended(event: TrackedEvent, retryInMs?: number): void {
     this.running -= 1;
-    this.finished.current += 1;
+    // After a long run, an event that is fetched in advance would wait as long, although another instance may be idle.
+    if (this.canQueue() && this.setup.clock.nowMs() - event.arrivedAtMs < soonMs * 2) this.finished.current += 1;
     this.burstLimit = Math.min(this.burstLimit, this.running + maxBurst);
     // A `handlerError` listener may have stopped the pipeline.
     if (retryInMs !== undefined && this.isOpen()) this.hold(event, retryInMs);
@@ -137,8 +149,35 @@ export class Scheduler implements LimitUser {
 
   /** Idempotent. A run may call it before it ends. */
   releaseLimits(event: TrackedEvent): void {
-    if (this.holdingLimits.size === 0 || !this.holdingLimits.delete(event)) return;
-    for (const limit of this.setup.limits ?? []) limit.release?.();
+    this.limits.release(event);
+  }
+
+  /** Starts no other event of the handler for this long, or with `perKey` of the running event's key. */
+  throttle(event: TrackedEvent, delayMs: number): void {
+    if (this.keys === undefined) this.limits.throttle(delayMs);
+    else this.keys.throttle(event, delayMs);
+  }
+
+  /**
+   * Keeps extended ack waits from holding events here that another instance could start. With `perKey`, it naks those
+   * that have waited long for a slot. Otherwise it returns them: if their ack wait runs out, they keep their order here.
+   */
+  shareBacklog(): ReadonlySet<TrackedEvent> {
+    const { options, clock, extendsAckWait, retryRecords } = this.setup;
+    // Without retry records, the redeliveries of a long job that waits would use up its `maxDeliveries`.
+    const isKept = !isSharedGroup(options) || (extendsAckWait === true && retryRecords === undefined);
+    if (isKept || this.waitsForLongLimit()) return new Set();
+    if (this.keys === undefined) return new Set(this.ready.toArray());
+    const nowMs = clock.nowMs();
+    const isOverdue = (event: TrackedEvent): boolean =>
+      maySendBack(event) && nowMs - event.arrivedAtMs > options.ackWaitMs / 2 && event.ackWaitLeftMs(nowMs) > 0;
+    const overdue = [...this.ready.toArray(), ...this.keys.listWaitingForSlot()].filter(isOverdue);
+    // The server redelivers in the order of the naks, so each key keeps its turn.
+    for (const { message } of overdue) message.release?.();
+    this.withdraw(new Set(overdue));
+    // Last first, so that no key offers an event that is about to leave.
+    for (const event of overdue.reverse()) this.sentBack(event);
+    return new Set();
   }
 
   onAvailable(): void {
@@ -186,9 +225,8 @@ export class Scheduler implements LimitUser {
     // Newest first, so that removing one does not start its successor.
     const released = this.table.listHere().filter(isReleased).sort(byTime).reverse();
     const naks = [...(this.lanes?.listAwaited() ?? []), ...released].sort(byTime).map(({ message }) => message);
-    this.ready = new Fifo(this.ready.toArray().filter((event) => !isReleased(event)));
+    this.withdraw(new Set(released));
     for (const event of released) {
-      this.readyAgain.delete(event);
       this.leave(event);
       this.lanes?.remove(event);
     }
@@ -205,6 +243,17 @@ export class Scheduler implements LimitUser {
     return this.state === 'open' || this.setup.options.ackMode === 'onDelivery';
   }
 
+  /** Whether the ready events wait for a limit that may outlast their ack wait, rather than for a slot. */
+  private waitsForLongLimit(): boolean {
+    if (this.limits.isThrottled) return true;
+    const hasSlot = this.running < this.setup.options.concurrency;
+    return hasSlot && this.ready.size > 0 && this.limits.next?.mayOutlastAckWait === true;
+  }
+
+  private isNext(arrived: TrackedEvent): boolean {
+    return this.ready.size === 0 && !this.ackWaits.isRetired(arrived);
+  }
+
   private isBusy(): boolean {
     return this.running > 0 || (!this.isOpen() && this.mayStart() && this.table.listHere().length > 0);
   }
@@ -214,11 +263,18 @@ export class Scheduler implements LimitUser {
     if (this.mayStart()) return;
     this.ready = new Fifo();
     this.readyAgain.clear();
-    this.takenCount = 0;
-    for (const limit of this.setup.limits ?? []) limit.cancel(this);
+    this.limits.cancel();
     this.lanes?.clear();
     this.keys?.clear();
     for (const event of this.table.listHere()) if (event.state !== 'running') this.enterClosed(event);
+  }
+
+  private withdraw(events: ReadonlySet<TrackedEvent>): void {
+    this.ready = new Fifo(this.ready.toArray().filter((event) => !events.has(event)));
+    for (const event of events) {
+      this.readyAgain.delete(event);
+      this.cancelTimer(event);
+    }
   }
 
   /** During a pause, a parked or replayed event waits for `resume()`, unless it is held for a retry. */
@@ -256,8 +312,7 @@ export class Scheduler implements LimitUser {
     this.isStarting = true;
     while (this.mayStart() && this.ready.size > 0 && this.hasFreeSlot() && this.takeFirst());
     this.isStarting = false;
-    // A point of a rate limit that was saved would exceed the rate later.
-    if (this.ready.size === 0) this.takenCount = 0;
+    if (this.ready.size === 0) this.limits.reset();
     this.setup.onDemand?.();
   }
 
@@ -280,24 +335,24 @@ export class Scheduler implements LimitUser {
     return true;
   }
 
-  /** With one slot, later events must not overtake an event that the server is about to redeliver here. */
+  /**
+   * With one slot, later events must not overtake an event that the server is about to redeliver here. Once such an event
+   * has gone to another member there is no order to keep, and two members that both wait might never start anything.
+   */
   private waitForRedelivery(event: TrackedEvent, nowMs: number): boolean {
     const { options } = this.setup;
-    const leftMs = event.ackWaitLeftMs(nowMs) + redeliveryDelayMs;
-    if (leftMs <= 0 || options.concurrency > 1 || this.lanes !== undefined || !isSharedGroup(options)) return false;
+    if (options.concurrency > 1 || this.lanes !== undefined || !isSharedGroup(options)) return false;
+    const deadlineMs = nowMs + event.ackWaitLeftMs(nowMs);
+    const leftMs = deadlineMs + redeliveryDelayMs - nowMs;
+    if (leftMs <= 0 && this.ackWaits.lastArrivalMs > deadlineMs - redeliveryDelayMs)
+      this.unorderedUntilMs = nowMs + redeliveryTimeoutMs(options.ackWaitMs);
+    if (leftMs <= 0 || nowMs < this.unorderedUntilMs) return false;
     if (!this.timers.has(event)) this.startTimer(event, leftMs, () => this.startReady());
     return true;
   }
 
-  /** Keeps what it has taken while it waits for a later limit. */
   private takeLimits(event: TrackedEvent): boolean {
-    const { limits } = this.setup;
-    if (limits === undefined || !this.host.runsHandler(event)) return true;
-    for (; this.takenCount < limits.length; this.takenCount += 1)
-      if (limits[this.takenCount]?.tryTake(this) === false) return false;
-    this.takenCount = 0;
-    this.holdingLimits.add(event);
-    return true;
+    return this.limits.isEmpty || !this.host.runsHandler(event) || this.limits.tryTake(event);
   }
 
   /** If only the burst limit is in the way, it is raised in the next turn of the event loop. */
@@ -326,6 +381,16 @@ export class Scheduler implements LimitUser {
     const { message } = event;
     this.leave(event);
     this.host.onExpired(message);
+  }
+
+  /** Retry records count the failures, and a large backlog must not push failed events out of the table. */
+  private sentBack(event: TrackedEvent): void {
+    if (event.hasRun) this.leave(event);
+    else {
+      event.leave();
+      this.table.forget(event);
+      this.keys?.remove(event);
+    }
   }
 
   /** Ends the delivery of an event that is settled or left at its source. */
@@ -363,9 +428,6 @@ const maxBurst = 64;
 
 /** An instance fetches the events for about this long in advance. */
 const soonMs = 1_000;
-
-/** How long after the end of the ack wait a redelivery may take to arrive. */
-const redeliveryDelayMs = 500;
 
 interface SchedulerHost {
   /** Decodes an event to find its lane. */

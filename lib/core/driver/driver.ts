@@ -313,7 +313,7 @@ export interface DriverMessage {
   restartAckWait?(): boolean;
   /** Stops counting the unacked event towards `maxInFlight`. Omitted for STAN, where the server counts. */
   releaseCredit?(): void;
-  /** Naks the event so that another member gets it at once. Present only with `singleActive`. */
+  /** Naks the event so that another member gets it at once. Omitted for STAN. */
   release?(): boolean;
   /**
    * Resolves with false once it is certain that no redelivery of the event is on its way to this member; never rejects.
@@ -330,6 +330,10 @@ export interface DriverSubscription {
   readonly isPausedOnServer?: boolean;
   /** Requests more events if `demand()` has grown. */
   pull?(): void;
+  /** Changes the window of a queue group member. Omitted for STAN, where the server enforces it. */
+  setMaxInFlight?(count: number): void;
+  /** The unacked events of all members; `undefined` if the server does not reply. Never rejects. Omitted for STAN. */
+  countUnacked?(): Promise<number | undefined>;
   /**
    * Permanently stops requesting events, so that the other members get them; events in transit still arrive, and acks
    * still work. Omitted if the broker cannot do that.

@@ -8,8 +8,9 @@ export interface Limit {
   /** How many runs it can let start at the same moment. */
   readonly burst: number;
   /**
-   * While it is true, the ack waits of the handler's events are extended if the broker can do that. Otherwise an event that
-   * waits too long is redelivered, possibly to another instance, which counts that delivery towards `maxDeliveries`.
+   * While it is true, the events that wait for it, and those that run, get in-progress acks if the broker has them.
+   * Otherwise an event that waits too long is redelivered, possibly to another instance, which counts that delivery
+   * towards `maxDeliveries`.
    */
   readonly mayOutlastAckWait: boolean;
   /**

@@ -87,6 +87,7 @@ export const problemKinds = [
   'store',
   'missing-version',
   'rate-limiter',
+  'backlog',
   'schedule',
   'outbox',
   'paused',

@@ -18,26 +18,52 @@ export class RetryLaterException extends RpcException {
   }
 
   readonly countsAsAttempt: boolean;
+  readonly throttle: boolean;
 
   /**
    * @param delayMs - the minimum time until the next attempt, in milliseconds; at least 0. Within the ack wait the
    * event is retried in this process; otherwise on the first redelivery after the delay. Another process that receives
    * the redelivery does not know the delay.
-   * @param reason - shown in logs and events
-   * @param options - with `countsAsAttempt: false` the run uses no step of `backoffMs` or `maxDeliveries`
+   * @param reason - shown in logs and events; the options may take its place
    */
   constructor(
     readonly delayMs: number,
-    reason = `try again in ${delayMs} ms`,
-    options?: { readonly countsAsAttempt?: boolean | undefined },
+    reason?: string | RetryLaterOptions,
+    options?: RetryLaterOptions,
   ) {
-    super(reason);
+    const hasNoReason = reason === undefined || isOptions(reason);
+    super(hasNoReason ? `try again in ${delayMs} ms` : reason);
+    const given = options ?? (hasNoReason ? reason : undefined);
     this.name = new.target.name;
-    this.countsAsAttempt = options?.countsAsAttempt !== false;
+    this.countsAsAttempt = given?.countsAsAttempt !== false;
+    this.throttle = given?.throttle === true;
     if (!Number.isFinite(delayMs) || delayMs < 0) {
       throw new RangeError(`RetryLaterException: delayMs must be a finite number of at least 0, got ${delayMs}`);
     }
   }
+}
+
+/**
+ * The options of {@link RetryLaterException}.
+ * @publicApi
+ */
+export interface RetryLaterOptions {
+  /**
+   * If false, the run uses no step of `backoffMs` or `maxDeliveries`.
+   * @defaultValue true
+   */
+  readonly countsAsAttempt?: boolean | undefined;
+  /**
+   * If true, this instance starts no other event of the handler until the delay is over, or with `perKey` no other event
+   * of the same key. Use it for an HTTP 429.
+   * @defaultValue false
+   */
+  readonly throttle?: boolean | undefined;
+}
+
+/** In JavaScript, any other object is a reason, as for every `RpcException`. */
+function isOptions(value: unknown): value is RetryLaterOptions {
+  return typeof value === 'object' && value !== null && ('countsAsAttempt' in value || 'throttle' in value);
 }
 
 /** Also recognizes the exceptions of other copies of this package. */
@@ -78,8 +104,9 @@ export const exceptionClassifier: FailureClassifier = {
     isInvalidEvent(error) ||
     isValidationFailure(error),
   retryLaterMs: (error) => (isRetryLater(error) ? error.delayMs : undefined),
-  // The exceptions of an older copy lack the field.
+  // The exceptions of an older copy lack these fields.
   isUncounted: (error) => isRetryLater(error) && (error.countsAsAttempt as unknown) === false,
+  throttles: (error) => isRetryLater(error) && error.throttle,
 };
 
 /** The key of `perKey` does not identify the event or its order, so a failure to read it is retried like any other. */
@@ -103,7 +130,8 @@ function isInvalidEvent(error: unknown): boolean {
       return getThrowingPipe(error) !== undefined || listsProblems(Reflect.apply(getResponse, error, []));
     }
     // The response of a ValidationPipe, wrapped in an RpcException by one of the app's filters or pipes.
-    const given: unknown = typeof getError === 'function' ? Reflect.apply(getError, error, []) : undefined;
+    if (typeof getError !== 'function') return false;
+    const given: unknown = Reflect.apply(getError, error, []);
     return validationStatuses.includes((given as { statusCode?: unknown }).statusCode) && listsProblems(given);
   } catch {
     // Not an object, or it has a getter that throws.

@@ -184,7 +184,7 @@ export class HandlerFactory {
       },
       hasListeners: () => observer.wantsOutcomes || events.hub.has('handled') || isDeliveryObserved(),
       getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
-      onCrashSuspect: (message) => this.warnOfCrashSuspect(subscribed, message),
+      onRepeatedDelivery: (message, isCrashSuspect) => this.logRepeatedDelivery(subscribed, message, isCrashSuspect),
       onAckDropped: (message) => this.warnOfDroppedAck(subscribed, message),
       storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
       clock,
@@ -268,15 +268,22 @@ export class HandlerFactory {
     }
   }
 
-  private warnOfCrashSuspect({ name, service, options }: Subscribed, message: DriverMessage): void {
+  /** The line comes before the run, since a process that runs out of memory logs nothing more. */
+  private logRepeatedDelivery(
+    { name, service, options }: Subscribed,
+    message: DriverMessage,
+    isCrashSuspect: boolean,
+  ): void {
     const { subject, sequence, redeliveryCount } = message;
     const canSkip = options.deadLetter !== undefined && this.context.options.control !== undefined;
+    const warning =
+      '; if the process crashes now, this event may be the cause' +
+      (canSkip ? `: skip it with ${deadLetterCommand(subject, service, sequence)}` : '');
     const text =
       `${name}: starting event ${sequence} of "${subject}", which was delivered ${redeliveryCount} times before without an ` +
-      'ack; if the process crashes now, this event may be the cause' +
-      (canSkip ? `: skip it with ${deadLetterCommand(subject, service, sequence)}` : '');
+      `ack${isCrashSuspect ? warning : ''}`;
     const fields = { subject, sequence, handler: name, delivery: redeliveryCount + 1 };
-    logLine(this.context.events.log, { level: 'warn', text, fields });
+    logLine(this.context.events.log, { level: isCrashSuspect ? 'warn' : 'log', text, fields });
   }
 
   /** An automatic ack that a lost session drops needs no warning: the loss is logged, and the redelivery is acked again. */

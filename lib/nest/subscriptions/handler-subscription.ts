@@ -14,6 +14,7 @@ import { Mutex } from '../../core/util/synchronization.js';
 import { findOldEvents } from '../diagnostics/old-events.js';
 import type { ServerEvents } from '../events/server-events.js';
 import { ExtraWindow } from './extra-window.js';
+import { KeyBacklogCheck } from './key-backlog-check.js';
 
 /**
  * The pipeline of a handler or a replay inbox, and the subscription that feeds it. A pause lets running handlers finish
@@ -25,6 +26,7 @@ export class HandlerSubscription {
   readonly pipeline: DeliveryPipeline;
   private readonly request: DriverSubscriptionRequest;
   private readonly extraWindow: ExtraWindow;
+  private readonly keyBacklog: KeyBacklogCheck;
   /** Whether it leaves the events that it cannot start soon to the other instances. */
   private readonly fetchesOnDemand: boolean;
   private readonly changes = new Mutex();
@@ -47,19 +49,23 @@ export class HandlerSubscription {
     private readonly context: ServerContext,
   ) {
     const { options, hasOwnMaxInFlight } = subscribed;
-    // Only a queue group can take extra members, and a wider window would break the order of `maxInFlight: 1`.
+    // Outside of a queue group the server fixes the window, and a wider window would break the order of `maxInFlight: 1`.
     const canWiden = options.sparesOutages === true && isSharedGroup(options) && options.maxInFlight > 1;
     const canQueue = options.concurrency < options.maxInFlight || setup.limits !== undefined;
     this.fetchesOnDemand = canQueue && !hasOwnMaxInFlight && isSharedGroup(options);
     const pipeline = new DeliveryPipeline({
       ...setup,
-      ...(canWiden && { onFailureLeft: () => this.widen() }),
+      ...(canWiden && {
+        onFailureLeft: () => this.widen(),
+        isRetired: (message) => this.extraWindow.isRetired(message),
+      }),
       ...(this.fetchesOnDemand && { onDemand: () => this.open?.pull?.() }),
     });
     this.subject = subscribed.subject;
     this.pipeline = pipeline;
     this.request = this.createRequest();
-    this.extraWindow = new ExtraWindow(context, this.request, this.accept, () => pipeline.hasFailedInFlight(1));
+    this.extraWindow = new ExtraWindow(context, this.request, pipeline);
+    this.keyBacklog = new KeyBacklogCheck(toProblemOwner(subscribed), (text) => context.events.log.warn(text));
   }
 
   get state(): SubscriptionState {
@@ -120,7 +126,8 @@ export class HandlerSubscription {
   stop(): Promise<void> {
     this.isEnding = true;
     this.pipeline.stop();
-    this.stopReceiving(this.isOrdered() ? undefined : (sequence) => !this.pipeline.mayAck(sequence));
+    this.extraWindow.stop();
+    this.open?.stopReceiving?.(this.isOrdered() ? undefined : (sequence) => !this.pipeline.mayAck(sequence));
     return this.pipeline.whenIdle();
   }
 
@@ -134,8 +141,9 @@ export class HandlerSubscription {
     await this.changes.run(() => limit(() => this.closeMembers()));
   }
 
-  listStalls(): Problem[] {
-    return this.findStalls().map((stall) => this.toProblem(stall));
+  listProblems(): Problem[] {
+    const { problem } = this.keyBacklog;
+    return [...this.findStalls().map((stall) => this.toProblem(stall)), ...(problem === undefined ? [] : [problem])];
   }
 
   listFailingEvents(): FailingEvent[] {
@@ -150,6 +158,7 @@ export class HandlerSubscription {
         `${this.subscribed.name}: gave up on the hanging run of event ${sequence} of "${subject}" as requested; its result ` +
           'is ignored, and the event becomes a dead letter',
       );
+    void this.keyBacklog.check(this.pipeline.isOverflowing() ? this.open : undefined);
     const stalls = this.findStalls();
     const logged = this.loggedStalls;
     this.loggedStalls = stalls;
@@ -203,8 +212,9 @@ export class HandlerSubscription {
   private async unsubscribe(): Promise<void> {
     this.failure = undefined;
     this.pipeline.pause();
+    this.extraWindow.stop();
     // While a slow handler runs, each redelivery of a waiting event would use up one of its deliveries.
-    if (!this.isOrdered()) this.stopReceiving();
+    if (!this.isOrdered()) this.open?.stopReceiving?.();
     await this.pipeline.whenIdle();
     await this.closeMembers();
   }
@@ -213,11 +223,6 @@ export class HandlerSubscription {
   private isOrdered(): boolean {
     const { options, isReplay = false } = this.subscribed;
     return options.lane !== undefined || options.concurrency === 1 || isReplay;
-  }
-
-  private stopReceiving(shouldRelease?: (sequence: number) => boolean): void {
-    this.open?.stopReceiving?.(shouldRelease);
-    this.extraWindow.stopReceiving(shouldRelease);
   }
 
   private async closeMembers(): Promise<void> {
@@ -229,7 +234,8 @@ export class HandlerSubscription {
   /** Makes the server send untried events although the window is full of failed ones. */
   private widen(): void {
     if (this.open === undefined || this.isPaused === true || this.isEnding) return;
-    if (this.extraWindow.mayWiden() && this.pipeline.hasFailedInFlight(this.extraWindow.size)) this.extraWindow.widen();
+    if (this.extraWindow.mayWiden() && this.pipeline.hasFailedInFlight(this.extraWindow.size))
+      this.extraWindow.widen(this.open);
   }
 
   private createRequest(): DriverSubscriptionRequest {

@@ -69,7 +69,7 @@ export class Subscriptions {
     this.problems = new ProblemRegistry(clock);
     this.problems.watch(() => driver.problems?.());
     this.problems.watch(() => this.listPauses());
-    this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.listStalls()));
+    this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.listProblems()));
     this.startup = new Startup(context, this.problems);
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     this.publisher = new DeadLetterPublisher(driver, publish);

@@ -8,6 +8,7 @@ import type { JetStreamMessage } from './jetstream-message.js';
  * again whatever the demand, since the handler may be waiting for its redelivery.
  */
 export class DeliveryCredit {
+  maxInFlight: number;
   /** The unacked messages in order of arrival, and some settled ones that were not removed yet. */
   private held: JetStreamMessage[] = [];
   private openCount = 0;
@@ -23,7 +24,9 @@ export class DeliveryCredit {
     private readonly clock: Clock,
     /** Called when an expired ack wait releases credit. */
     private readonly onRoom: () => void,
-  ) {}
+  ) {
+    this.maxInFlight = request.maxInFlight;
+  }
 
   get isRequesting(): boolean {
     return this.requestedCount > 0;
@@ -44,10 +47,10 @@ export class DeliveryCredit {
    * since a request per ack would double the cost.
    */
   available(): number {
-    const { request, requestedCount } = this;
-    const free = request.maxInFlight - this.usedCredit - requestedCount;
+    const { request, requestedCount, maxInFlight } = this;
+    const free = maxInFlight - this.usedCredit - requestedCount;
     if (free <= 0) return 0;
-    const demand = Math.min(request.demand?.() ?? Infinity, request.maxInFlight);
+    const demand = Math.min(request.demand?.() ?? Infinity, maxInFlight);
     const room = Math.min(free, Math.max(demand - requestedCount, this.expiredCount));
     return requestedCount > 0 && room * 4 < demand ? 0 : room;
   }

@@ -113,6 +113,10 @@ export class JetStreamMessage implements DriverMessage {
     this.origin.releaseCredit(this);
   }
 
+  release(): boolean {
+    return this.isOpen && this.origin.respond(this, nakText);
+  }
+
   isWantedAgain(): boolean {
     return this.origin.isSetBack(this);
   }
@@ -133,10 +137,6 @@ export class JetStreamMessage implements DriverMessage {
 export class PinnedMessage extends JetStreamMessage {
   override retryAfter(ms: number): boolean {
     return this.origin.defer(this, ms);
-  }
-
-  release(): boolean {
-    return this.isOpen && this.origin.respond(this, nakText);
   }
 
   mayBeRedelivered(): Promise<boolean> {

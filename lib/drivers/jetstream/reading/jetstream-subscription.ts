@@ -369,6 +369,15 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.requests.pull();
   }
 
+  setMaxInFlight(count: number): void {
+    this.requests.setMaxInFlight(count);
+  }
+
+  async countUnacked(): Promise<number | undefined> {
+    const info = await this.host.api.consumerInfo(this.stream?.name ?? '', this.consumer).catch(() => undefined);
+    return info?.num_ack_pending;
+  }
+
   defer(message: PinnedMessage, ms: number): boolean {
     return !this.isClosed() && this.pinned?.defer(message, ms) === true;
   }

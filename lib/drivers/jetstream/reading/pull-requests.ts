@@ -120,6 +120,11 @@ export class PullRequests {
     return this.host.clock.nowMs() - this.lastPullAtMs;
   }
 
+  setMaxInFlight(count: number): void {
+    this.credit.maxInFlight = count;
+    this.pull();
+  }
+
   setPolicy(policy: PullPolicy): void {
     this.policy = policy;
   }

@@ -73,6 +73,25 @@ describe('on a broker that cannot restart an ack wait, a queued event', () => {
     expect(started(harness)).toEqual([1, 3]);
   });
 
+  it('no longer blocks the only slot once an event has gone to another instance', async () => {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 });
+    await arriveAll(harness, 2);
+    await finishAfter(harness, 7_000);
+    await harness.arrive(3);
+    await harness.clock.advance(3_000);
+    await harness.arrive(4);
+    await harness.clock.advance(500);
+    expect(started(harness)).toEqual([1, 4]);
+  });
+
+  it('allows for the shorter ack wait of an event that a leaving member has handed over', async () => {
+    const harness = new PipelineHarness({ ...group, ackWaitMs: 5_000, concurrency: 1 });
+    await harness.arrive(1);
+    await harness.arrive(2, { redeliveryCount: 1 });
+    await finishAfter(harness, 2_000);
+    expect(started(harness)).toEqual([1]);
+  });
+
   it('still gets its retry after a slow failure', async () => {
     const harness = new PipelineHarness({ ...group, retry: { attempts: 2, delayMs: 100 } });
     await arriveAll(harness, 2);
@@ -120,6 +139,16 @@ describe('a retry that has queued behind other events', () => {
     expect([await queueRetry(() => ({ restartAckWait: () => (restarts += 1) > 0 })), restarts]).toEqual([[1, 2, 1], 1]);
   });
 
+  it('gets one too if it starts on time', async () => {
+    const harness = new PipelineHarness({ ...group, retry: { attempts: 2, delayMs: 100, jitter: 0 } });
+    let restarts = 0;
+    await arriveAll(harness, 1, () => ({ restartAckWait: () => (restarts += 1) > 0 }));
+    await harness.clock.advance(6_000);
+    await harness.lastRun().fail(new Error('timeout'));
+    await harness.clock.advance(100);
+    expect([started(harness), restarts]).toEqual([[1, 1], 1]);
+  });
+
   it('does not start with too little of an ack wait that cannot be restarted', async () => {
     expect(await queueRetry(() => ({}))).toEqual([1, 2]);
   });
@@ -134,6 +163,15 @@ it('a handler asks for an event per free slot, and for as many as it has finishe
   demands.push(harness.pipeline.demand());
   await harness.clock.advance(2_000);
   expect([...demands, harness.pipeline.demand()]).toEqual([2, -1, 3, 1]);
+});
+
+it('a handler asks for no event in advance after a long run', async () => {
+  const harness = new PipelineHarness({ ...group, concurrency: 1 });
+  await arriveAll(harness, 1);
+  await harness.clock.advance(5_000);
+  harness.pipeline.demand();
+  await harness.lastRun().succeed();
+  expect(harness.pipeline.demand()).toBe(1);
 });
 
 it.each([new Error('timeout'), new LaterFailure(1)])(

@@ -93,6 +93,16 @@ describe('on a broker that supports in-progress acks, the pipeline', () => {
     },
   );
 
+  it('still releases the lane of a failed event if one is confirmed after the failure', async () => {
+    const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
+    const extend = () => new Promise((resolve) => clock.after(10, () => resolve(true)));
+    for (const sequence of [1, 2]) pipeline.accept(Object.assign(makeMessage(sequence), { extend }));
+    await clock.advance(1_000);
+    await runs[0]!.fail(new Error('no'));
+    await clock.advance(6_000);
+    expect(runs).toHaveLength(2);
+  });
+
   it('allows an in-process retry within the extended ack wait', async () => {
     const { clock, pipeline, runs } = new PipelineHarness({ ackWaitMs: 3_000, retry: { attempts: 2, delayMs: 100 } });
     pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve(true) }));
@@ -109,21 +119,21 @@ describe('when in-progress acks do not reach the broker, the pipeline', () => {
    * Two events of one lane, half a second apart; the first is running. The flag controls whether in-progress acks
    * arrive.
    */
-  async function cutOff(isReachable: () => boolean, more: object = {}) {
-    const harness = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
+  async function cutOff(isReachable: () => boolean, options: object = {}) {
+    const harness = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one', ...options });
     const reportedAtMs: number[] = [];
     const fromMs = harness.clock.nowMs();
     const extend = () => {
       reportedAtMs.push(harness.clock.nowMs() - fromMs);
       return Promise.resolve(isReachable());
     };
-    harness.pipeline.accept(Object.assign(makeMessage(1), { extend, ...more }));
+    harness.pipeline.accept(Object.assign(makeMessage(1), { extend }));
     await harness.clock.advance(500);
-    harness.pipeline.accept(Object.assign(makeMessage(2), { extend, ...more }));
+    harness.pipeline.accept(Object.assign(makeMessage(2), { extend }));
     await settled();
     return { clock: harness.clock, runs: harness.runs, harness, reportedAtMs };
   }
-  const takesTurns = { release: () => true };
+  const takesTurns = { queueGroup: 'orders', durableName: 'orders', singleActive: true };
 
   it('does not start an event whose ack wait has expired, since it will be redelivered', async () => {
     const { clock, runs, harness } = await cutOff(() => false);

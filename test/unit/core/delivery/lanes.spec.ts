@@ -287,6 +287,30 @@ describe('an event that reaches the head of its lane after its ack wait', () => 
     expect(harness.started()).toEqual([1, 3]);
   });
 
+  it('is dropped at once with all others that expired long ago', async () => {
+    const lanes = new Lanes();
+    for (const sequence of [1, 2, 3, 4]) await lanes.send(sequence, 'a');
+    await lanes.clock.advance(ackWaitMs * 2);
+    await lanes.send(5, 'a');
+    await lanes.run(1).succeed();
+    await lanes.clock.advance(1);
+    expect(lanes.started()).toEqual([1, 5]);
+  });
+
+  it.each([
+    ['after half a second if a later event has been redelivered', ackWaitMs, [1, 3]],
+    ['only after an ack wait if nothing arrives, as without a connection', ackWaitMs - 1_000, [1]],
+  ])('is dropped in a queue group %s', async (_title, arrivalMs, expected) => {
+    const lanes = new Lanes({ queueGroup: 'orders' });
+    for (const sequence of [1, 2]) await lanes.send(sequence, 'a');
+    await lanes.clock.advance(arrivalMs);
+    await lanes.again(3, 'a');
+    await lanes.clock.advance(ackWaitMs - arrivalMs);
+    await lanes.run(1).succeed();
+    await lanes.clock.advance(500);
+    expect(lanes.started()).toEqual(expected);
+  });
+
   it('yields to an earlier event that arrives meanwhile', async () => {
     const harness = new Lanes();
     for (const sequence of [2, 3]) await harness.send(sequence, 'a');

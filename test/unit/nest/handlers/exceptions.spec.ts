@@ -112,3 +112,19 @@ describe('a failed validation', () => {
     expect(exceptionClassifier.isFinal(error)).toBe(isFinal);
   });
 });
+
+describe('the options of RetryLaterException', () => {
+  const options = { countsAsAttempt: false, throttle: true };
+
+  it('may follow the reason or take its place', () => {
+    expect(new RetryLaterException(5, 'busy', options)).toMatchObject({ ...options, message: 'busy' });
+    expect(new RetryLaterException(5, options)).toMatchObject({ ...options, message: 'try again in 5 ms' });
+    expect(new RetryLaterException(5, { throttle: true })).toMatchObject({ countsAsAttempt: true, throttle: true });
+    expect(exceptionClassifier.throttles(new RetryLaterException(5, options))).toBe(true);
+  });
+
+  it('are not confused with another object as the reason', () => {
+    const exception = new RetryLaterException(5, { message: 'busy' });
+    expect(exception).toMatchObject({ message: 'busy', countsAsAttempt: true, throttle: false });
+  });
+});

@@ -289,6 +289,17 @@ describe('an event that may have crashed earlier processes', () => {
     expect(warnings()).toEqual([expect.stringContaining('starting event 2 of "ticket", which was delivered 2 times')]);
   });
 
+  it.each([
+    ['the handler queues events', { concurrency: 1 }, []],
+    ['a new event has come first, as in a deploy', {}, [1]],
+  ])('is named without a warning if %s', async (_reason, options, first) => {
+    const { deliver } = await startService(() => undefined, options);
+    await deliver(first);
+    await deliver([2], 2);
+    expect(warnings()).toEqual([]);
+    expect(lines).toContainEqual(expect.stringContaining('starting event 2 of "ticket", which was delivered 2 times'));
+  });
+
   it('is logged for at most one window of events', async () => {
     const { deliver } = await startService(() => undefined);
     await deliver([1, 2, 3, 4, 5], 2);
