@@ -80,6 +80,7 @@ jobs:
           - POSITION_SEEDS=24 npx vitest run --project faults test/faults/migrate/positions.spec.ts
           - DIFFERENTIAL_TRACES=80 npx vitest run --project traces
           - CRASH_KILLS=25 npx vitest run --project stress test/stress/broker
+          - DAY_SEEDS=1-5000 npx vitest run --project unit test/unit/models/ordinary-days.spec.ts
           - MATRIX=. npx vitest run --project faults test/faults/matrix
     steps:
       - uses: actions/checkout@v4
