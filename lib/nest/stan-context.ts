@@ -11,6 +11,7 @@ import { NoTransactionError } from '../core/errors/delivery.js';
 import { mergeHeaders } from '../core/payload/codec.js';
 import { nsPerMs } from '../core/util/clock.js';
 import { retainShape } from '../core/util/kept-shapes.js';
+import { takesTransactionKey } from './metadata/handler-metadata.js';
 
 /**
  * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.
@@ -189,6 +190,7 @@ export function isStanContext(value: unknown): value is StanContext {
 export const StanTransaction: () => ParameterDecorator = createParamDecorator(
   (_: unknown, execution: ExecutionContext): unknown =>
     execution.switchToRpc().getContext<StanContext>().getTransaction(),
+  [(prototype, method = '') => Reflect.defineMetadata(takesTransactionKey, true, prototype, method)],
 );
 
 retainShape(new StanContext({} as HandlerDelivery));

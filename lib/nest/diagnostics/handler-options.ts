@@ -3,13 +3,18 @@ import type { SubscribableHandler } from '../handlers/handlers.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
 export function checkHandlerOptions(
-  { name, subject, options, hasOwnStartAt, podName }: SubscribableHandler,
+  { name, subject, options, hasOwnStartAt, podName, takesTransaction }: SubscribableHandler,
   warn: (text: string) => void,
 ): void {
   if (subject.startsWith('undefined'))
     warn(
       `${name} subscribes to "${subject}", so a variable was probably not set yet: decorators run before ConfigModule ` +
         'has read .env; use addHandler() for a subject from the configuration',
+    );
+  if (takesTransaction && options.inbox === undefined && options.version === undefined)
+    warn(
+      `${name} takes @StanTransaction(), but has no transaction, so every event of "${subject}" will fail: set ` +
+        "inbox: { id: 'header' } or version, or open a transaction in the handler",
     );
   for (const option of ['queueGroup', 'durableName'] as const)
     if (parseSwitch(options[option] ?? '') === false)

@@ -7,6 +7,7 @@ import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
+import { checkDisabledOutbox } from './disabled-outbox.js';
 import { findHandlers } from './ignored-methods.js';
 
 /** How long after HTTP is listening the event handlers must have been started. */
@@ -16,6 +17,8 @@ interface ServiceParts {
   readonly server: ServerStan;
   /** Undefined if a test has replaced it with a mock. */
   readonly client: ClientStan | undefined;
+  /** A `StanOutbox`, or a test's mock. */
+  readonly outbox: unknown;
   readonly modules: ModulesContainer;
   readonly http: HttpAdapterHost | undefined;
   /** Unset environment variables, and the defaults used instead. */
@@ -23,8 +26,8 @@ interface ServiceParts {
 }
 
 /**
- * Warns if a service cannot work the way it was started: its handlers are not running, or its server address is not
- * set.
+ * Warns if a service cannot work the way it was started: its handlers are not running, its server address is not
+ * set, or its outbox is off.
  */
 export class ServiceDiagnostics {
   readonly server: ServerStan;
@@ -35,9 +38,11 @@ export class ServiceDiagnostics {
   /** Set if another service of the app runs the handlers. */
   private isDelegated = false;
 
-  constructor({ server, client, modules, http, missing }: ServiceParts) {
+  constructor({ server, client, outbox, modules, http, missing }: ServiceParts) {
     this.server = server;
     this.missing = missing;
+    const warning = checkDisabledOutbox(outbox, modules);
+    if (warning !== undefined) this.log.warn(warning);
     server.on('connectAttemptFailed', () => this.logMissingVariables());
     client?.on('connectAttemptFailed', () => this.logMissingVariables());
     // An app without HTTP has no adapter.

@@ -1,6 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import { assertPattern, getDeclarations, getNestPatterns } from '../metadata/handler-metadata.js';
+import { assertPattern, getDeclarations, getNestPatterns, takesTransactionKey } from '../metadata/handler-metadata.js';
 import type { DeclaredPattern } from '../metadata/handler-metadata.js';
 import type { Controller } from '../patches/registration.js';
 
@@ -13,6 +13,8 @@ export class HandlerRegistry {
   private controller: object | undefined;
   /** `Class.method` in the current controller, by the method's extras. */
   private names = new Map<object, string>();
+  /** The extras of its methods that have a `@StanTransaction()` parameter. */
+  private readonly withTransaction = new Set<object>();
   /** By the extras, which identify a method, then by controller, since subclasses share the methods of their base. */
   private readonly registrations = new Map<object, Map<unknown, Registration>>();
 
@@ -32,6 +34,7 @@ export class HandlerRegistry {
   setController(controller: Controller | undefined): void {
     this.controller = controller?.instance;
     this.names = new Map();
+    this.withTransaction.clear();
     if (controller === undefined) return;
     const { instance, className } = controller;
     for (let prototype = getParent(instance); prototype !== null; prototype = getParent(prototype)) {
@@ -42,6 +45,7 @@ export class HandlerRegistry {
         const symbol = found.patterns.find((pattern) => typeof pattern === 'symbol');
         if (symbol !== undefined) assertPattern(symbol, name);
         if (className !== undefined && !this.names.has(found.extras)) this.names.set(found.extras, name);
+        if (Reflect.hasOwnMetadata(takesTransactionKey, prototype, key)) this.withTransaction.add(found.extras);
       }
     }
   }
@@ -77,6 +81,7 @@ export class HandlerRegistry {
       name,
       declaredName,
       isFromController: this.isInController,
+      takesTransaction: this.withTransaction.has(extras),
     });
   }
 
@@ -106,6 +111,8 @@ export interface RegisteredHandler {
   readonly declaredName: string | undefined;
   /** False if the app has called `addHandler()` itself. */
   readonly isFromController?: boolean;
+  /** Whether it has a `@StanTransaction()` parameter. */
+  readonly takesTransaction?: boolean;
 }
 
 type Extras = Readonly<Record<PropertyKey, unknown>>;

@@ -116,6 +116,8 @@ export interface SubscribableHandler {
   readonly podName: string | undefined;
   readonly subject: string;
   readonly callback: MessageHandler;
+  /** Whether it has a `@StanTransaction()` parameter. */
+  readonly takesTransaction: boolean;
   readonly options: ResolvedSubscriptionOptions;
   /** Validates its events, if the handler has a contract's decorator. */
   readonly contract: ContractRules | undefined;
@@ -177,6 +179,7 @@ function toSubscribable(
     podName: hasImpliedPodDurable ? clientId : undefined,
     subject,
     callback,
+    takesTransaction: handler.takesTransaction === true,
     options,
     contract: getContract(handler),
     cron,

@@ -113,3 +113,6 @@ export const cronKey: unique symbol = Symbol.for('nestjs-stan.cron') as never;
 
 /** The key under which the `@MessagePattern` of a contract adds its rules to the extras of Nest's decorator. */
 export const requestRulesKey: unique symbol = Symbol.for('nestjs-stan.requestRules') as never;
+
+/** The metadata key with which `@StanTransaction()` marks its method. */
+export const takesTransactionKey = Symbol.for('nestjs-stan.takesTransaction');

@@ -41,9 +41,23 @@ export function createServiceProviders(): FactoryProvider[] {
     ),
     oncePerService(
       ServiceDiagnostics,
-      [serverToken, ClientStan, ModulesContainer, HttpAdapterHost],
-      ({ missing }, server: ServerStan, client: ClientStan, modules: ModulesContainer, http?: HttpAdapterHost) =>
-        new ServiceDiagnostics({ server, client: isRealClient(client) ? client : undefined, modules, http, missing }),
+      [serverToken, ClientStan, StanOutbox, ModulesContainer, HttpAdapterHost],
+      (
+        { missing },
+        server: ServerStan,
+        client: ClientStan,
+        outbox: StanOutbox,
+        modules: ModulesContainer,
+        http?: HttpAdapterHost,
+      ) =>
+        new ServiceDiagnostics({
+          server,
+          client: isRealClient(client) ? client : undefined,
+          outbox,
+          modules,
+          http,
+          missing,
+        }),
     ),
   ];
 }
