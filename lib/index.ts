@@ -254,6 +254,7 @@ export {
   type MonitoringErrorDetails,
 } from './core/errors/stores-and-tools.js';
 export {
+  DuplicatePackageError,
   HandlerConflictError,
   IncompatibleDependencyError,
   InvalidOptionError,

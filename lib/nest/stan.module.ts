@@ -14,6 +14,7 @@ import type { ClientContract, ClientContractOptions } from './event-contract.js'
 import { StanHealthIndicator } from './health/stan-health.indicator.js';
 import { namedServiceToken } from './module/named-service.js';
 import type { NamedService } from './module/named-service.js';
+import { importCopyGuards, markModuleUsed, registerCopy } from './module/package-copies.js';
 import { resolveSettings } from './module/service-options.js';
 import type { ServiceSettings, StanServiceOptions } from './module/service-options.js';
 import { createClient, createServiceProviders, settingsToken } from './module/service-providers.js';
@@ -21,6 +22,9 @@ import { ServerStan } from './server-stan.js';
 import { StanOutbox } from './stan-outbox.js';
 
 const extras: StanModuleExtras = { name: undefined, isGlobal: false, contract: undefined, requests: undefined };
+
+const serviceClasses = [ServerStan, ClientStan, StanOutbox, StanHealthIndicator, StanLag];
+registerCopy(serviceClasses);
 
 const host = new ConfigurableModuleBuilder<StanClientOptions>({ moduleName: 'Stan' })
   .setFactoryMethodName('createStanOptions')
@@ -63,7 +67,7 @@ export class StanModule extends StanModuleBase {
     const published = hasContract(options)
       ? provideContract(undefined, options)
       : provideContractFrom(settingsToken, undefined, ({ client }: ServiceSettings) => client);
-    return { ...serviceModule(settings, { service }, published), imports };
+    return serviceModule(settings, { service }, published, imports);
   }
 
   /** Provides a client with these options. */
@@ -140,16 +144,19 @@ function serviceModule(
   settings: FactoryProvider<ServiceSettings>,
   { service, subscription }: NamedService,
   contract: Provider,
+  imports: NonNullable<DynamicModule['imports']> = [],
 ): DynamicModule {
   const name: ValueProvider<NamedService> | FactoryProvider<NamedService> =
     service === undefined
       ? { provide: namedServiceToken, inject: [settingsToken], useFactory: (made: ServiceSettings) => made.server }
       : { provide: namedServiceToken, useValue: { service, subscription } };
+  markModuleUsed();
   return {
     module: StanModule,
     global: true,
     providers: [settings, ...createServiceProviders(), name, contract],
-    exports: [ServerStan, ClientStan, StanOutbox, StanHealthIndicator, StanLag, settingsToken],
+    exports: [...serviceClasses, settingsToken],
+    imports: [...imports, importCopyGuards()],
   };
 }
 
@@ -157,6 +164,7 @@ function provideClient(
   definition: DynamicModule,
   { name, isGlobal = false, ...contracts }: StanModuleExtras,
 ): DynamicModule {
+  markModuleUsed();
   const token = getStanClientToken(name);
   const { providers = [] } = definition;
   const isAsync = providers.some((one) => 'useFactory' in one && one.provide === host.MODULE_OPTIONS_TOKEN);

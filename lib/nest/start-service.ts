@@ -9,6 +9,8 @@ import { InvalidOptionError } from '../core/errors/options.js';
 import { readOptionGroup } from '../core/options/read-options.js';
 import { Expect, isObject } from '../core/options/rules.js';
 import { ServiceDiagnostics } from './diagnostics/service-diagnostics.js';
+import { namedServiceToken } from './module/named-service.js';
+import { createForeignModuleError } from './module/package-copies.js';
 import { testEnvironment } from './module/test-environment.js';
 import { SseConnections } from './shutdown/sse-connections.js';
 
@@ -130,10 +132,12 @@ function findService(app: INestApplication): ServiceDiagnostics {
   if (typeof (app as Partial<INestApplication>).connectMicroservice !== 'function')
     throw new InvalidOptionError('app', 'an app made by NestFactory.create()', app, { owner: 'startService()' });
   // Not `app.get(ServiceDiagnostics)`, which ends the process if the provider is missing.
-  const found = [...app.get(ModulesContainer).values()].map(
-    ({ providers }): unknown => providers.get(ServiceDiagnostics)?.instance,
-  );
+  const modules = [...app.get(ModulesContainer).values()];
+  const found = modules.map(({ providers }): unknown => providers.get(ServiceDiagnostics)?.instance);
   const [service, ...others] = new Set(found.filter((one) => one instanceof ServiceDiagnostics));
+  // All copies of this package share that token.
+  if (service === undefined && modules.some(({ providers }) => providers.has(namedServiceToken)))
+    throw createForeignModuleError();
   const expected = 'an app whose module imports StanModule.forRoot({ service })';
   if (service === undefined) throw new InvalidOptionError('app', expected, app, { owner: 'startService()' });
   service.takeOverHandlers(others);

@@ -206,6 +206,27 @@ export class IncompatibleDependencyError extends StanError implements Incompatib
 }
 
 /**
+ * The app has loaded two copies of this package, and needs a provider of one from the `StanModule` of the other.
+ * @publicApi
+ */
+export class DuplicatePackageError extends StanError {
+  readonly code = 'STAN_DUPLICATE_PACKAGE';
+
+  constructor(
+    /** The URL of a file of each copy, where known. */
+    readonly locations: readonly string[],
+    options?: ErrorOptions,
+  ) {
+    super(
+      'two copies of nestjs-stan are loaded, and Nest cannot inject the classes of one from the StanModule of the other ' +
+        `(${locations.join(' and ')}); give all packages of the workspace the same version of nestjs-stan and of its peer ` +
+        'dependencies, such as Nest and pg: "pnpm why -r nestjs-stan" or "npm ls nestjs-stan" lists the copies',
+      options,
+    );
+  }
+}
+
+/**
  * The options for new streams differ from a stream that exists. A `warning`: the stream stays as it is.
  * @publicApi
  */

@@ -178,6 +178,11 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: false,
     says: ['send()', '"ticket:get"', 'one-way', 'emitAsync()'],
   },
+  STAN_DUPLICATE_PACKAGE: {
+    error: new errors.DuplicatePackageError(['file:///a/main.js', 'file:///b/main.js'], { cause }),
+    retryable: false,
+    says: ['two copies of nestjs-stan', 'file:///a/main.js and file:///b/main.js', 'the same version'],
+  },
   STAN_INCOMPATIBLE_DEPENDENCY: {
     error: new errors.IncompatibleDependencyError(
       {

@@ -1,4 +1,4 @@
-import { Controller, Logger, Module } from '@nestjs/common';
+import { Controller, Inject, Injectable, Logger, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 
@@ -68,6 +68,29 @@ describe('two copies of the package in one process', () => {
     await client.emitAsync('orders', new second.StanRecordBuilder({ id: 1 }).setId('e-1').build());
     expect(driver.attempts[0]?.text).toBe('{"id":1}');
     await client.close();
+  });
+});
+
+describe('an app with the StanModule of one copy', () => {
+  const create = (stan: object, providers: never[] = []) => {
+    @Module({ imports: [stan as never], providers })
+    class AppModule {}
+    return NestFactory.create(AppModule, { logger: false, abortOnError: false });
+  };
+
+  it('fails with DuplicatePackageError if a class injects the client of another copy', async () => {
+    @Injectable()
+    class Tickets {
+      constructor(@Inject(second.ClientStan) readonly client: unknown) {}
+    }
+    const stan = first.StanModule.forRoot({ service: 'orders' });
+    await expect(create(stan, [Tickets as never])).rejects.toThrow(first.DuplicatePackageError);
+  });
+
+  it('is created if nothing is injected from the other copy, whose startService() rejects it', async () => {
+    const app = await create(first.StanModule.forRoot({ service: 'orders' }));
+    await expect(second.startService(app)).rejects.toThrow(second.DuplicatePackageError);
+    await app.close();
   });
 });
 
