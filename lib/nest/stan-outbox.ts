@@ -333,6 +333,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
         await withStoreTimeout(({ signal }) => this.synchronizeClock({ signal }));
         return this.readStats();
       },
+      eventClock: this.clock,
       getFailure: () => relay.failure,
       logger: this.logger,
     });

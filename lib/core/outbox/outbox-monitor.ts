@@ -9,7 +9,7 @@ import { PeriodicTask } from '../util/periodic-task.js';
 
 const intervalMs = 5_000;
 
-/** An event that has waited longer than this degrades health. */
+/** An event that has waited longer than this for a running relay degrades health. */
 export const maxOutboxAgeMs = 60_000;
 
 /** Keeps the problems of an outbox ready for health checks, and logs when each begins and ends. */
@@ -18,10 +18,11 @@ export class OutboxMonitor {
   private readonly task: PeriodicTask;
   private statsFailure: { readonly text: string; readonly isRepeated: boolean } | undefined;
   private isStopped = false;
+  private startedAtMs: number | undefined;
 
   constructor(
     private readonly setup: OutboxMonitorSetup,
-    clock: Clock = systemClock,
+    private readonly clock: Clock = systemClock,
   ) {
     this.task = new PeriodicTask({ clock, intervalMs, run: () => this.checkStats() });
   }
@@ -33,6 +34,7 @@ export class OutboxMonitor {
   /** Reads the stats now, and then periodically. Never rejects. */
   async refresh(): Promise<void> {
     if (this.isStopped) return;
+    this.startedAtMs ??= this.nowMs();
     this.checkFailure();
     this.task.start();
     await this.task.runNow();
@@ -77,9 +79,14 @@ export class OutboxMonitor {
       remedy: 'check the broker',
     };
     this.update('refused', refused > 0 ? refusal : undefined);
+    // Events also grow old while the service is down, which is no fault of the broker.
+    const isLate = Math.min(oldestMs, this.nowMs() - (this.startedAtMs ?? 0)) > maxOutboxAgeMs;
     // A refused event grows old too, and has its own message.
-    if (refused === 0 || this.registry.get('late') !== undefined)
-      this.update('late', oldestMs > maxOutboxAgeMs ? backlog : undefined);
+    if (refused === 0 || this.registry.get('late') !== undefined) this.update('late', isLate ? backlog : undefined);
+  }
+
+  private nowMs(): number {
+    return (this.setup.eventClock ?? this.clock).nowMs();
   }
 
   private update(key: keyof typeof recoveries, problem: Omit<Problem, 'kind'> | undefined): void {
@@ -97,6 +104,8 @@ export class OutboxMonitor {
 
 interface OutboxMonitorSetup {
   readonly readStats: () => Promise<OutboxStats>;
+  /** The clock by which events age, if a test can advance it. */
+  readonly eventClock?: Clock;
   /** Why the relay's last round failed. */
   readonly getFailure: () => string | undefined;
   readonly logger: { log(text: string): void; warn(text: string): void };

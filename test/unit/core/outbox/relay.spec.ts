@@ -528,6 +528,20 @@ describe('the outbox monitor', () => {
     expect(monitor.problems).toEqual([]);
   });
 
+  it('gives events that grew old while the service was down a minute to be published', async () => {
+    const clock = new FakeClock();
+    const lines: string[] = [];
+    const readStats = async () => ({ waiting: 3, refused: 0, later: 0, oldestMs: 3_600_000 });
+    const logger = { log: () => undefined, warn: (text) => lines.push(text) };
+    const monitor = new OutboxMonitor({ readStats, getFailure: () => undefined, logger }, clock);
+    await monitor.refresh();
+    await clock.advance(60_000);
+    expect([monitor.problems, lines]).toEqual([[], []]);
+    await clock.advance(5_000);
+    expect(lines).toEqual([expect.stringContaining('3600 s behind')]);
+    monitor.stop();
+  });
+
   it('logs one line when a problem begins and one when it ends', async () => {
     const clock = new FakeClock();
     const lines: string[] = [];
@@ -536,6 +550,7 @@ describe('the outbox monitor', () => {
     const logger = { log: (text) => lines.push(text), warn: (text) => lines.push(text) };
     const monitor = new OutboxMonitor({ readStats: async () => stats, getFailure: () => failure, logger }, clock);
     await monitor.refresh();
+    await clock.advance(60_000);
     const problemCounts: number[] = [];
     for (const state of [{ oldestMs: 61_000 }, {}, { refused: 2, oldestMs: 90_000 }, {}, 'ECONNREFUSED', {}]) {
       [stats, failure] = typeof state === 'string' ? [healthy, state] : [{ ...healthy, ...state }, undefined];
