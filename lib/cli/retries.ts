@@ -12,7 +12,7 @@ import { createProgram, onRun, runProgram, toHandledSubject, toSequence } from '
 interface RetryFlags extends ConnectionFlags {
   readonly service: string;
   readonly subject?: string;
-  readonly key?: string;
+  readonly key?: readonly string[];
   readonly all?: boolean;
   readonly limit?: number;
   readonly json?: boolean;
@@ -25,7 +25,10 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
     addConnectionFlags(program.command(name).description(description), io)
       .argument('[sequences...]', 'only these events', (text, all?: number[]) => [...(all ?? []), toSequence(text)])
       .option('--subject <subject>', 'only events of this subject', toHandledSubject)
-      .option('--key <key>', 'only events with this key of perKey');
+      .option('--key <key>', 'only events with this key of perKey (repeatable)', (text, all?: string[]) => [
+        ...(all ?? []),
+        text,
+      ]);
 
   const list = addCommand('list', 'list the events, each with its last error')
     .option('--service <name>', 'only this service')
@@ -48,9 +51,12 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
       .option('--all', 'all events of the service');
     onRun(command, async (sequences: number[] | undefined, flags: RetryFlags) => {
       const request = toRequest(sequences, flags);
-      if ((request.sequences ?? request.subject ?? request.key) === undefined && flags.all !== true)
+      if ((request.sequences ?? request.subject ?? request.keys) === undefined && flags.all !== true)
         throw new CommandError('select events by their sequences, --subject or --key, or add --all');
-      const { done, warnings } = await withAdmin(flags, io, (admin) => admin.retries[method](request));
+      const { done, warnings, isServiceUnknown } = await withAdmin(flags, io, (admin) =>
+        admin.retries[method](request),
+      );
+      if (isServiceUnknown === true) throw new CommandError(warnings.join('; '));
       printWarnings(io, warnings);
       printLine(io.stdout, `${formatCount(done, 'event')} ${outcome}`);
     });
@@ -61,8 +67,8 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
   return runProgram(program, argv, io);
 }
 
-function toRequest(sequences: number[] | undefined, { service, subject, key }: RetryFlags): RetryRequest {
-  return { service, subject, key, sequences: sequences?.length === 0 ? undefined : sequences };
+function toRequest(sequences: number[] | undefined, { service, subject, key: keys }: RetryFlags): RetryRequest {
+  return { service, subject, keys, sequences: sequences?.length === 0 ? undefined : sequences };
 }
 
 const columns = ['SERVICE', 'SUBJECT', 'SEQUENCE', 'KEY', 'FAILURES', 'WAITING', 'NEXT', 'ERROR'].map((title) => ({

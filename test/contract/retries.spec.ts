@@ -210,7 +210,24 @@ contract(
     it('warns if an action selects no event, as with a misspelled service', async () => {
       const { admin } = createService(t, options);
       const warnings = [expect.stringContaining('no waiting event of "hoks" matches')];
-      expect(await admin.retries.retry({ service: 'hoks' })).toEqual({ done: 0, remaining: 0, warnings });
+      expect(await admin.retries.retry({ service: 'hoks' })).toEqual({
+        done: 0,
+        remaining: 0,
+        warnings,
+        isServiceUnknown: true,
+      });
+    });
+
+    it('exits with 2 for an unknown service, and with 0 for one without waiting events', async () => {
+      const { service, ...hooks } = createService(t, options);
+      await hooks.start();
+      const retry = (...flags: string[]) => runCommand(t.broker, 'retries', 'retry', '--all', ...flags);
+      const err = expect.stringContaining(`no such service; did you mean "${service}"?`);
+      expect(await retry('--service', `${service}s`)).toMatchObject({ exitCode: 2, err, out: '' });
+      expect(await retry('--service', 'other', '--service', service)).toMatchObject({
+        exitCode: 0,
+        err: expect.stringContaining('only the last --service counts'),
+      });
     });
 
     it('rejects a misspelled filter of an action', async () => {
@@ -246,7 +263,9 @@ contract(
       expect(await run('dead-letter')).toMatchObject({ exitCode: 2, err: expect.stringContaining('--all') });
       expect((await run('retry', '--key', 'acme')).out).toBe('1 event will be retried now\n');
       await hooks.untilFailures(1, 2);
-      expect((await run('dead-letter', '--all')).out).toBe('2 events will be dead-lettered\n');
+      expect((await run('dead-letter', '--key', 'acme', '--key', 'globex')).out).toBe(
+        '2 events will be dead-lettered\n',
+      );
       await hooks.untilDeadLetters(2);
     });
   },

@@ -10,9 +10,9 @@ export interface StanAdminRetries {
   /** By service, and then by the time of the last failure. */
   list(query?: RetryQuery): Promise<RetryPage>;
   /** Makes the next attempt due now. If it fails, it uses its step of `backoffMs`. */
-  retry(request: RetryRequest): Promise<ActionResult>;
+  retry(request: RetryRequest): Promise<RetryActionResult>;
   /** Has the service store a dead letter instead of making the next attempt. */
-  deadLetter(request: RetryRequest & { readonly by?: string | undefined }): Promise<ActionResult>;
+  deadLetter(request: RetryRequest & { readonly by?: string | undefined }): Promise<RetryActionResult>;
 }
 
 /**
@@ -25,7 +25,15 @@ export interface RetryRequest {
   readonly subject?: string | undefined;
   /** The result of `perKey.key`. */
   readonly key?: string | undefined;
+  /** Any of these keys. */
+  readonly keys?: readonly string[] | undefined;
   readonly sequences?: readonly number[] | undefined;
+}
+
+/** @publicApi */
+export interface RetryActionResult extends ActionResult {
+  /** Set if nothing matched and the server has no service of that name. */
+  readonly isServiceUnknown?: true;
 }
 
 /** @publicApi */

@@ -1,9 +1,9 @@
 import type { RetryRecord } from '../../core/driver/waiting-stream.js';
 import { AdminError } from '../../core/errors/admin.js';
+import { nearestName } from '../../core/errors/nearest-name.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { formatCount } from '../../core/util/format.js';
-import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/retries.js';
 import * as is from '../shared/arguments.js';
 import { currentUser } from '../shared/context.js';
@@ -45,17 +45,17 @@ export class Retries implements Api.StanAdminRetries {
     return { items, unavailable: failures.list };
   }
 
-  async retry(request: Api.RetryRequest): Promise<ActionResult> {
+  async retry(request: Api.RetryRequest): Promise<Api.RetryActionResult> {
     is.assertRequest('retries.retry', request, requestRules);
     return this.redeliver(request, undefined);
   }
 
-  async deadLetter(request: Parameters<Api.StanAdminRetries['deadLetter']>[0]): Promise<ActionResult> {
+  async deadLetter(request: Parameters<Api.StanAdminRetries['deadLetter']>[0]): Promise<Api.RetryActionResult> {
     is.assertRequest('retries.deadLetter', request, { ...requestRules, by: name });
     return this.redeliver(request, (request.by ?? currentUser()).slice(0, maxUserLength));
   }
 
-  private async redeliver(request: Api.RetryRequest, deadLetterBy: string | undefined): Promise<ActionResult> {
+  private async redeliver(request: Api.RetryRequest, deadLetterBy: string | undefined): Promise<Api.RetryActionResult> {
     const stream = (await this.context.session.connect()).driver.getWaitingStream?.(request.service);
     if (stream === undefined)
       throw new AdminError('STAN_REJECTED', 'NATS Streaming keeps no retry records; they need JetStream');
@@ -76,8 +76,21 @@ export class Retries implements Api.StanAdminRetries {
       ...(due > 0 ? [`skipped ${formatCount(due, 'event')} that may be running, being due or overdue`] : []),
       ...(kept > 0 ? [`skipped ${formatCount(kept, 'event')} of a handler without the option deadLetter`] : []),
     ];
-    if (done + due + kept === 0) warnings.push(`no waiting event of "${request.service}" matches`);
-    return { done, remaining: 0, warnings };
+    return { done, remaining: 0, ...(done + due + kept === 0 ? await this.explainNoMatch(request) : { warnings }) };
+  }
+
+  private async explainNoMatch({
+    service,
+  }: Api.RetryRequest): Promise<Pick<Api.RetryActionResult, 'warnings' | 'isServiceUnknown'>> {
+    const noMatch = `no waiting event of "${service}" matches`;
+    // The actions do not require the permission to list streams and consumers.
+    const failures = new Failures();
+    const services = await failures.attempt('broker', 'the services', () => this.listServices(failures));
+    if (services === undefined || failures.list.length > 0 || services.includes(service))
+      return { warnings: [noMatch] };
+    const nearest = nearestName(service, services);
+    const hint = nearest === undefined ? '"nestjs-stan lag" lists the services' : `did you mean "${nearest}"?`;
+    return { warnings: [`${noMatch}: there is no such service; ${hint}`], isServiceUnknown: true };
   }
 
   private async listServices(failures: Failures): Promise<string[]> {
@@ -96,13 +109,16 @@ const cursor: is.Rule = {
   accepts: (value) => is.text.accepts(value) && cursorFormat.test(value as string),
 };
 const name: is.Rule = { expected: 'a name, not empty', accepts: (value) => is.text.accepts(value) && value !== '' };
-const filterRules = { subject: is.pattern, key: is.text, sequences: is.listOf(is.sequence) };
+const filterRules = { subject: is.pattern, key: is.text, keys: is.listOf(is.text), sequences: is.listOf(is.sequence) };
 const requestRules = { ...filterRules, service: is.required(name) };
 
-function toFilter({ subject = '>', key, sequences }: Api.RetryQuery): (record: RetryRecord) => boolean {
+function toFilter({ subject = '>', key, keys, sequences }: Api.RetryQuery): (record: RetryRecord) => boolean {
   const selected = sequences === undefined ? undefined : new Set(sequences);
   return (record) =>
-    covers(subject, record.subject) && record.key === (key ?? record.key) && selected?.has(record.sequence) !== false;
+    covers(subject, record.subject) &&
+    record.key === (key ?? record.key) &&
+    keys?.some((one) => one === record.key) !== false &&
+    selected?.has(record.sequence) !== false;
 }
 
 function toItem(service: string, record: RetryRecord): Api.RetryItem {

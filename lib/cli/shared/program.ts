@@ -68,6 +68,7 @@ export async function runProgram(
   io: CliIo,
   failed: number = exitCodes.failed,
 ): Promise<number> {
+  warnOfRepeatedFilters(argv, io);
   try {
     await program.parseAsync(argv, { from: 'user' });
     return outcomes.get(program) ?? exitCodes.fine;
@@ -84,6 +85,13 @@ export async function runProgram(
     printMessage(io.stderr, `error: ${toMessage(error)}`);
     return failed;
   }
+}
+
+/** The last value wins, so that a script can override an alias. Somebody who meant both must not miss that. */
+function warnOfRepeatedFilters(argv: readonly string[], io: CliIo): void {
+  for (const flag of ['--service', '--subject', '--channel'])
+    if (argv.filter((word) => word === flag || word.startsWith(`${flag}=`)).length > 1)
+      printMessage(io.stderr, `warning: only the last ${flag} counts; run the command once for each`);
 }
 
 function getRoot(command: Command): Command {
