@@ -9,6 +9,7 @@ import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import type { ClientStan } from '../../nest/client-stan.js';
+import { isRealClient } from '../../nest/client/mock-client.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { countRequests } from '../request-series.js';
@@ -126,7 +127,7 @@ export class StanMetrics {
       { add: (value, labels) => requests.inc(labels, value) },
       { record: (seconds, labels) => requestDuration.observe(labels, seconds) },
     );
-    for (const { requestListeners } of [...this.servers, ...this.clients]) {
+    for (const { requestListeners } of [...this.servers, ...this.clients.filter(isRealClient)]) {
       requestListeners.add(listener);
       this.undo.push(() => requestListeners.delete(listener));
     }
