@@ -250,6 +250,7 @@ export {
   StoreReadOnlyError,
   StoreSchemaError,
   StoreTimeoutError,
+  TransactionRolledBackError,
   TransactionTimeoutError,
   type MonitoringErrorDetails,
 } from './core/errors/stores-and-tools.js';

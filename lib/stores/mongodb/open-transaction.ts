@@ -5,7 +5,7 @@ import type { TransactionGuard } from '../../core/store/run-transaction.js';
 import { hasCode, hasLabel, isUnreachable, noSuchTransaction } from './driver.js';
 import type { MongoDatabase, MongoSession } from './driver.js';
 
-/** One attempt at a transaction of the store. It commits or rolls back, and ends the session, whoever has started that. */
+/** One attempt at a transaction of the store. It commits or rolls back, and ends the session. */
 export class OpenTransaction implements TransactionGuard<unknown> {
   readonly records: StoredRecord[] = [];
   /** The driver's transaction object. */
