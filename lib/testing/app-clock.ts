@@ -8,7 +8,7 @@ import type { Clock, ClockTimer } from '../core/util/clock.js';
  * when the broker's clock is advanced.
  * @param onStop - called when the clock reaches a date that was passed to `stopAt()`
  */
-export function createAppClock(broker: VirtualClock, onStop: () => void): Clock {
+export function createAppClock(broker: VirtualClock, onStop: () => void, hasVirtualRates = false): Clock {
   const epochMs = (): number => systemClock.epochMs() + broker.advancedMs;
   const stops = new Set<number>();
   const start = (ms: number, callback: () => void, purpose: TimerPurpose): ClockTimer => {
@@ -30,11 +30,9 @@ export function createAppClock(broker: VirtualClock, onStop: () => void): Clock 
     realTime: systemClock,
     scheduleTime: {
       epochMs: () => broker.nowMs(),
-      startTimer: (ms, callback) => {
-        const timer = broker.after(ms, callback);
-        return { ref: () => undefined, unref: () => undefined, cancel: () => timer.cancel() };
-      },
+      startTimer: (ms, callback) => startVirtualTimer(broker, ms, callback),
     },
+    ...(hasVirtualRates && { rateTime: createRateClock(broker) }),
     after: (ms, callback) => {
       const timer = start(ms, callback, 'event');
       return () => timer.cancel();
@@ -51,4 +49,23 @@ export function createAppClock(broker: VirtualClock, onStop: () => void): Clock 
       });
     },
   };
+}
+
+/** It starts at 0, so that the intervals of a rate have the same boundaries in every run of a test. */
+function createRateClock(broker: VirtualClock): Clock {
+  return {
+    nowMs: () => broker.advancedMs,
+    epochMs: () => broker.advancedMs,
+    realTime: systemClock,
+    after: (ms, callback) => {
+      const timer = broker.after(ms, callback);
+      return () => timer.cancel();
+    },
+    startTimer: (ms, callback) => startVirtualTimer(broker, ms, callback),
+  };
+}
+
+function startVirtualTimer(broker: VirtualClock, ms: number, callback: () => void): ClockTimer {
+  const timer = broker.after(ms, callback);
+  return { ref: () => undefined, unref: () => undefined, cancel: () => timer.cancel() };
 }

@@ -25,9 +25,11 @@ export class HarnessClock {
   constructor(
     private readonly broker: StanBroker,
     private readonly timeoutMs: number,
+    hasVirtualRates: boolean,
   ) {
     this.virtual = broker.clock instanceof VirtualClock ? broker.clock : undefined;
-    if (this.virtual !== undefined) this.appClock = createAppClock(this.virtual, () => (this.isOutboxDue = true));
+    if (this.virtual !== undefined)
+      this.appClock = createAppClock(this.virtual, () => (this.isOutboxDue = true), hasVirtualRates);
   }
 
   get advancedMs(): number {

@@ -78,6 +78,12 @@ export interface StanTestHarnessOptions {
    */
   readonly schedules?: boolean;
   /**
+   * `true` makes `perSecond` follow only `advance()`, so that a test can count runs: the first starts at once, and each
+   * further one when the clock has moved by its interval. Otherwise real time counts too. Needs the virtual clock.
+   * @defaultValue false
+   */
+  readonly virtualRates?: boolean;
+  /**
    * How long to wait for a fact. The timeline is also printed after 4 s, because Jest and Vitest time out after 5 s.
    * Unit: milliseconds of real time.
    * @defaultValue 5000
@@ -94,7 +100,7 @@ export interface StanTestHarnessOptions {
  * The options of `StanTestHarness.addApp()`. Set one of `module`, `moduleFor` and `app`.
  * @publicApi
  */
-export type HarnessAppOptions = Omit<StanTestHarnessOptions, 'broker' | 'schedules' | 'timeoutMs'>;
+export type HarnessAppOptions = Omit<StanTestHarnessOptions, 'broker' | 'schedules' | 'virtualRates' | 'timeoutMs'>;
 
 /** The default options of the harness. @publicApi */
 export const harnessDefaults = {

@@ -50,9 +50,11 @@ export class StanTestHarness {
     /** The default driver on a JetStream broker. */
     private readonly driver: StanDriverChoice | undefined,
     private readonly hasSchedules: boolean,
+    hasVirtualRates: boolean,
   ) {
-    this.clock = new HarnessClock(broker, timeoutMs);
+    this.clock = new HarnessClock(broker, timeoutMs, hasVirtualRates);
     this.log = new FactLog(this.clock);
+    if (hasVirtualRates) this.log.remark('with virtualRates, perSecond follows only advance()');
   }
 
   /**
@@ -63,15 +65,19 @@ export class StanTestHarness {
     const wanted = options.broker === 'jetstream' ? { jetstream: true } : options.broker;
     assertObjectIfSet(wanted, 'StanTestHarness', 'broker');
     assertObjectIfSet(options.server, 'StanTestHarness', 'server');
-    const { schedules = true } = options;
+    const { schedules = true, virtualRates = false, timeoutMs = harnessDefaults.timeoutMs } = options;
     if (typeof schedules !== 'boolean')
       throw new InvalidOptionError('schedules', 'true or false; put overrides in server.schedules', schedules, {
+        owner: 'StanTestHarness',
+      });
+    if (typeof virtualRates !== 'boolean' || (virtualRates && wanted?.clock === 'real'))
+      throw new InvalidOptionError('virtualRates', 'false, or true with a virtual clock', virtualRates, {
         owner: 'StanTestHarness',
       });
     const driver = wanted?.jetstream === true ? (getOwnDriver(options) ?? (await chooseJetStream())) : undefined;
     const decoder = createDecoder(options.server?.deserializer);
     const broker = await StanBroker.start({ port: 0, clock: 'virtual', ...wanted });
-    const harness = new StanTestHarness(broker, options.timeoutMs ?? harnessDefaults.timeoutMs, driver, schedules);
+    const harness = new StanTestHarness(broker, timeoutMs, driver, schedules, virtualRates);
     observeBroker(broker, harness.log, (...event) => decoder.decode(...event));
     harness.stopObserving = observeRejectedPublishes(broker, harness.log);
     try {

@@ -18,6 +18,8 @@ export interface Clock {
   readonly realTime?: Clock;
   /** Set on the harness's clock. Only `advance()` moves it, and stops for its timers, so no schedule fires in real time. */
   readonly scheduleTime?: Pick<Clock, 'epochMs' | 'startTimer'>;
+  /** Set on the same clock if the test wants `perSecond` to ignore real time. */
+  readonly rateTime?: Clock;
   /** Set on the same clock. Makes it stop at a date when stored work falls due, so that polls find the work in time. */
   stopAt?(epochMs: number): void;
 }

@@ -71,7 +71,8 @@ export class WaitingStreams {
   }
 
   createRate(handler: SubscribableHandler, perSecond: number | undefined, ...key: string[]): Quota | undefined {
-    const { clock, events } = this.context;
+    const { events } = this.context;
+    const clock = this.context.clock.rateTime ?? this.context.clock;
     const stream = this.streams.get(handler);
     if (stream === undefined || perSecond === undefined) return undefined;
     const limiter = new IntervalLimiter(stream, clock, perSecond, [handler.subject, ...key]);

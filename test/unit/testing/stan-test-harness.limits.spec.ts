@@ -8,14 +8,14 @@ import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { Handle } from '../../support/contract.js';
 import { listenerFor } from '../../support/contract.js';
-import { eventually } from '../../support/wait.js';
+import { eventually, quietFor } from '../../support/wait.js';
 
 const hourMs = 3_600_000;
 
-async function startHooks(options: StanSubscriptionOptions, handle: Handle = () => undefined) {
+async function startHooks(options: StanSubscriptionOptions, handle: Handle = () => undefined, virtualRates = false) {
   @Module({ imports: [StanModule.forRoot({ service: 'hooks' })], controllers: [listenerFor('due', options, handle)] })
   class HooksModule {}
-  const harness = await StanTestHarness.start({ module: HooksModule, broker: 'jetstream' });
+  const harness = await StanTestHarness.start({ module: HooksModule, broker: 'jetstream', virtualRates });
   cleanUpAfterTest(() => harness.close());
   return { harness, module: HooksModule };
 }
@@ -51,6 +51,26 @@ describe('advance()', () => {
     await harness.advance('1d');
     expect(harness.facts('handled', 'due')).toHaveLength(40);
     expect(harness.facts('redelivered', 'due')).toEqual([]);
+  });
+
+  it.each([
+    ['rateLimit', { rateLimit: { perSecond: 10 } }, 1],
+    ['perKey with a numeric key', { perKey: { key: (id) => id, perSecond: 10 } }, 1],
+    ['rateLimit in two instances', { rateLimit: { perSecond: 10 } }, 2],
+  ])('alone starts the runs of %s with virtualRates', async (_name, options, instances) => {
+    const { harness, module } = await startHooks(options, undefined, true);
+    if (instances === 2) await harness.addApp({ module });
+    const countRuns = () => harness.facts('handled', 'due').length;
+    for (let count = 0; count < 30; count += 1) await harness.emit('due', 42);
+    await harness.handled('due');
+    await quietFor(120);
+    expect(countRuns()).toBe(1);
+    await harness.advance(99);
+    expect(countRuns()).toBe(1);
+    await harness.advance(901);
+    expect(countRuns()).toBe(11);
+    await harness.advance('1m');
+    expect(countRuns()).toBe(30);
   });
 
   it('moves the times of admin.retries, whose actions end a wait without an advance', async () => {
