@@ -75,7 +75,7 @@ contract('pause and resume', (t) => {
     const { subject, service, control, client } = await setUp();
     const seen = new Recorder();
     const app = await start({ subject, service, control }, seen);
-    await app.server.pause({ subject, forMs: 400 });
+    await app.server.pause({ subject, forMs: '400' as never });
     await emitAll(client, subject, [1]);
     expect(seen.count).toBe(0);
     await eventually(() => seen.count === 1);

@@ -220,8 +220,8 @@ contract('a forRoot() service', (t) => {
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const first = await startServiceApp(t.broker, { options: { service }, controllers });
     // They are not counted in a stream that has other subjects.
-    const expected = `"${service}" handles "${subject}" from its first event on: (30 are stored, )?the oldest `;
-    await eventually(() => first.log.some(({ level, text }) => level === 'warn' && new RegExp(expected).test(text)));
+    const expected = `"${service}" handles "${subject}" from its first event on: (30 are stored, )?the oldest .*another name`;
+    await eventually(() => first.log.some(({ level, text }) => level === 'log' && new RegExp(expected).test(text)));
     await eventually(() => seen.count === 30);
     await first.close();
     await emitAll(await t.client(), subject, [30]);
@@ -229,6 +229,17 @@ contract('a forRoot() service', (t) => {
     await eventually(() => seen.count === 31);
     await quietFor(200);
     expect(next.log.filter(({ text }) => text.includes('from its first event on'))).toEqual([]);
+  });
+
+  it('logs neither a warning nor a hint at a rename if the first events came during a restart', async () => {
+    const [service, subject] = [fresh('orders'), fresh('tickets')];
+    const controllers = [listenerFor(subject, {}, () => undefined)];
+    await (await startServiceApp(t.broker, { options: { service }, controllers })).close();
+    await emitAll(await t.client(), subject, upTo(2));
+    await quietFor(5);
+    const { log } = await startServiceApp(t.broker, { options: { service }, controllers });
+    await eventually(() => log.some(({ text }) => text.includes('from its first event on')));
+    expect(log.filter(({ level, text }) => level === 'warn' || text.includes('another name'))).toEqual([]);
   });
 
   it('warns about another service with the same name and different subjects', async () => {

@@ -11,15 +11,17 @@ export interface NewReader {
   readonly service: string;
   /** When it subscribed, by the wall clock. */
   readonly since: number;
+  /** Whether the service has not run under this name before. */
+  readonly isNewService: boolean;
 }
 
 /**
- * Returns a warning if a service is reading a channel from the beginning, as it does on its first start and after a
+ * Returns a log line if a service is reading a channel from the beginning, as it does on its first start and after a
  * rename. Resolves with undefined if the event is not the channel's first, or was published after the start.
  */
 export async function findOldEvents(
   driver: Driver,
-  { subject, service, since }: NewReader,
+  { subject, service, since, isNewService }: NewReader,
   { sequence, timestampNs, redeliveryCount }: Pick<DriverMessage, 'sequence' | 'timestampNs' | 'redeliveryCount'>,
 ): Promise<string | undefined> {
   if (redeliveryCount > 0 || timestampNs / nsPerMs >= since) return undefined;
@@ -31,10 +33,9 @@ export async function findOldEvents(
   // A stream's count includes all of its subjects.
   const stored = isShared === true ? 'the oldest is' : `${events} are stored, the oldest`;
   const from = new Date(timestampNs / nsPerMs).toISOString();
-  return (
-    `"${service}" handles "${subject}" from its first event on: ${stored} from ${from}. If the ` +
-    'service had another name before, stop it, and set the old queueGroup and durableName in subscription'
-  );
+  const text = `"${service}" handles "${subject}" from its first event on: ${stored} from ${from}`;
+  if (!isNewService) return text;
+  return `${text}. If the service had another name before, stop it, and set the old queueGroup and durableName in subscription`;
 }
 
 /** Reads through a temporary subscription, which does not affect the service's position. */

@@ -26,6 +26,8 @@ export class ControlChannel {
   private readonly history = new PauseHistory();
   /** The last message that this instance published. */
   private own: Buffer | undefined;
+  /** Whether `open()` has found no event. Every start leaves one, so the service has not run under this name before. */
+  wasEmpty = false;
 
   constructor(
     private readonly driver: Driver,
@@ -78,11 +80,11 @@ export class ControlChannel {
     // Even if the event is late, an empty list must not replace the stored pauses.
     if (hasEvents === true) await isDoneWithin(sentAfterMs, first);
     // Publishing to an empty channel saves the next start this wait.
-    else if (hasEvents === false) await this.publish([], '');
-    else if (!(await isDoneWithin(emptyAfterMs, first))) {
+    else if (hasEvents === false || !(await isDoneWithin(emptyAfterMs, first))) {
+      this.wasEmpty = true;
       await this.publish([], '');
       // If the last event was only late, it has to be restored before a handler can crash the process.
-      await isDoneWithin(sentAfterMs, restored);
+      if (hasEvents === undefined) await isDoneWithin(sentAfterMs, restored);
     }
   }
 

@@ -176,7 +176,7 @@ export class HandlerSubscription {
   }
 
   private readonly accept = (message: DriverMessage): void => {
-    if (this.idleSince !== undefined) this.warnOfOldEvents(message, this.idleSince);
+    if (this.idleSince !== undefined) this.logOldEvents(message, this.idleSince);
     this.pipeline.accept(message);
   };
 
@@ -262,9 +262,9 @@ export class HandlerSubscription {
 
   /**
    * With `StanModule.forRoot()` a new durable starts at the first event, which surprises a team that has only renamed its
-   * service.
+   * service. It is no warning, since the first start of a new service looks the same.
    */
-  private warnOfOldEvents(first: DriverMessage, since: number): void {
+  private logOldEvents(first: DriverMessage, since: number): void {
     this.idleSince = undefined;
     const { driver, clock, options, events } = this.context;
     const { service } = options;
@@ -272,9 +272,10 @@ export class HandlerSubscription {
     if (service === undefined || startAt !== 'first' || durableName === undefined) return;
     // A test's clock may be stopped, which makes its events seem older than they are.
     if (clock !== systemClock) return;
-    findOldEvents(driver, { subject: this.subject, service, since }, first).then(
-      (text) => text !== undefined && events.log.warn(text),
-      // The connection is down or closing, and the warning is optional.
+    const isNewService = this.context.isNewService?.() === true;
+    findOldEvents(driver, { subject: this.subject, service, since, isNewService }, first).then(
+      (text) => text !== undefined && events.log.log(text),
+      // The connection is down or closing, and the line is optional.
       () => undefined,
     );
   }
@@ -307,6 +308,8 @@ export interface ServerContext {
   readonly clock: Clock;
   readonly options: ResolvedServerOptions;
   readonly events: ServerEvents;
+  /** Whether this is the first start under the service's name. Known before the handlers subscribe. */
+  readonly isNewService?: () => boolean;
 }
 
 /**

@@ -12,6 +12,7 @@ import { resumeCommand } from '../../core/errors/shell-command.js';
 import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import type { HandlerState } from '../../core/observe/service-state.js';
+import { parseSetting } from '../../core/options/parse-settings.js';
 import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
@@ -73,9 +74,16 @@ export class Subscriptions {
     this.startup = new Startup(context, this.problems);
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     this.publisher = new DeadLetterPublisher(driver, publish);
-    this.factory = new HandlerFactory(context, runner, this.problems, this.publisher, this.cronJobs);
+    const isNewService = (): boolean => channel?.wasEmpty === true;
+    this.factory = new HandlerFactory(
+      { ...context, isNewService },
+      runner,
+      this.problems,
+      this.publisher,
+      this.cronJobs,
+    );
     const onResumeFailure = (error: unknown): void => events.log.failed('resuming after a pause', error);
-    const channel =
+    const channel: ControlChannel | undefined =
       control === undefined
         ? undefined
         : new ControlChannel(
@@ -177,8 +185,11 @@ export class Subscriptions {
   }
 
   /** See `ServerStan.pause()`. */
-  async pause({ subject, forMs, by = this.context.options.connection.clientId }: PauseOptions): Promise<void> {
+  async pause({ subject, forMs: given, by = this.context.options.connection.clientId }: PauseOptions): Promise<void> {
     this.assertPausable(subject);
+    const forMs = parseSetting(given, Number.isFinite) as number | undefined;
+    if (typeof forMs === 'string')
+      throw new InvalidOptionError('forMs', 'milliseconds', forMs, { owner: 'ServerStan.pause()' });
     if (this.draining !== undefined) {
       // No handler starts any more, and a stored pause would stop the other instances and the next release.
       const idle = this.open.filter((each) => each.subject === subject).map(({ pipeline }) => pipeline.whenIdle());

@@ -239,7 +239,7 @@ contract(
       const controllers = [listenerFor(`${root}.*.created`, {}, () => undefined)];
       const { log } = await startServiceApp(t.broker, { options: { service: fresh('mail'), driver }, controllers });
       const expected = /from its first event on: the oldest is from 2/;
-      await eventually(() => log.some(({ level, text }) => level === 'warn' && expected.test(text)));
+      await eventually(() => log.some(({ level, text }) => level === 'log' && expected.test(text)));
     });
 
     it('are rejected if no single stream covers the pattern, with a list of the existing streams', async () => {
