@@ -115,7 +115,7 @@ export class EventContract<
  */
 export interface ContractHandlerOptions<Data> extends Omit<StanSubscriptionOptions, 'lane'> {
   /** See `StanSubscriptionOptions.lane`. */
-  readonly lane?: ((data: Data) => string | undefined) | false;
+  readonly lane?: ((data: Data) => string | number | bigint | null | undefined) | false;
 }
 
 /**

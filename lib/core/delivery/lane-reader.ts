@@ -117,7 +117,7 @@ export type ReadDelivery =
   | { readonly lane: undefined; readonly isRead: false; readonly error: unknown };
 
 export interface LaneReaderSetup {
-  readonly lane: (data: never) => string | undefined;
+  readonly lane: (data: never) => unknown;
   /** The name of `lane` in errors, if it comes from another option. */
   readonly option?: string;
   readonly decode: (message: DriverMessage) => unknown;
@@ -139,11 +139,10 @@ function toUnread(error: unknown): ReadDelivery {
 }
 
 function getLaneKey({ lane, option }: LaneReaderSetup, data: unknown, message: DriverMessage): string | undefined {
-  const expected = `${keyExpected}, or undefined for no ${option === undefined ? 'lane' : 'key'}`;
+  const expected = `${keyExpected}, or null or undefined for no ${option === undefined ? 'lane' : 'key'}`;
   const rule = { option: option ?? 'lane', expected };
   const key = callWithPayload(lane, data, message, rule);
-  if (key === undefined || isKey(key)) return key;
-  throw unusableKey(message, rule, key);
+  return key === undefined || key === null ? undefined : toKey(key, message, rule);
 }
 
 /** Identifies the message in key errors. */
@@ -156,15 +155,26 @@ interface KeyRule {
 }
 
 /** Describes a valid key, for error messages. */
-export const keyExpected = `a string of 1 to ${maxKeyLength} characters, in well-formed Unicode and without NUL`;
+export const keyExpected = `a safe integer, a bigint, or a string of 1 to ${maxKeyLength} characters in well-formed Unicode without NUL`;
 
 const loneSurrogate = /\p{Surrogate}/u;
 
 /**
- * Whether a value can be the key of an entity. Postgres cannot store a NUL character, and it would store each half of a
+ * Converts what an option's function has returned to a key. 42, 42n and "42" are the same key. A number above the safe
+ * range is none, since different ids may have been rounded to it.
+ * @throws UnusableKeyError (STAN_UNUSABLE_KEY)
+ */
+export function toKey(value: unknown, message: KeyedMessage, rule: KeyRule): string {
+  const key = typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : value;
+  if (isKey(key)) return key;
+  throw unusableKey(message, rule, value);
+}
+
+/**
+ * Postgres cannot store a NUL character, and it would store each half of a
  * surrogate pair as the same replacement character.
  */
-export function isKey(value: unknown): value is string {
+function isKey(value: unknown): value is string {
   if (typeof value !== 'string' || value === '' || value.length > maxKeyLength) return false;
   return !value.includes('\0') && !loneSurrogate.test(value);
 }

@@ -2,7 +2,7 @@ import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import { tryInspect } from '../delivery/classify-failure.js';
 import type { FailureClassifier } from '../delivery/classify-failure.js';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
-import { callWithPayload, isKey, keyExpected, unusableKey } from '../delivery/lane-reader.js';
+import { callWithPayload, keyExpected, toKey, unusableKey } from '../delivery/lane-reader.js';
 import type { HandlerDelivery } from '../delivery/run.js';
 import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
@@ -189,8 +189,8 @@ export function getEntity(
   message: Message,
 ): VersionedEntity {
   const { stream, first, mode, unknownKey } = options;
-  const key = callWithPayload(options.key, data, message, { option: 'version.key', expected: keyExpected });
-  if (!isKey(key)) throw unusableKey(message, { option: 'version.key', expected: keyExpected }, key);
+  const keyRule = { option: 'version.key', expected: keyExpected };
+  const key = toKey(callWithPayload(options.key, data, message, keyRule), message, keyRule);
   const rule = { option: 'version.version', expected: `a safe integer from ${first}` };
   const version = callWithPayload(options.version, data, message, rule);
   if (!Number.isSafeInteger(version) || (version as number) < first) throw unusableKey(message, rule, version);
@@ -206,14 +206,11 @@ export function getMessageId({ id }: InboxOptions, data: unknown, { message, hea
   if (id === 'delivery') return getDeliveryId(message);
   if (id !== 'header') {
     const rule = { option: 'inbox.id', expected: keyExpected };
-    const given = callWithPayload(id, data, message, rule);
-    if (!isKey(given)) throw unusableKey(message, rule, given);
-    return given;
+    return toKey(callWithPayload(id, data, message, rule), message, rule);
   }
   const header = mergeHeaders(message.headerText, headers).get('id');
   if (header === undefined) throw new MissingEventIdError(subject, sequence);
-  if (!isKey(header)) throw unusableKey(message, { option: 'the header id', expected: keyExpected }, header);
-  return header;
+  return toKey(header, message, { option: 'the header id', expected: keyExpected });
 }
 
 /** Identifies a stored message. It includes the timestamp, because a server that lost its store reuses sequences. */

@@ -32,7 +32,7 @@ function dependsOnUnsafeNumber({ derive, key }: DerivedKey, data: unknown): bool
   const shifted = shiftUnsafeNumbers(data, []);
   if (Object.is(shifted, data)) return false;
   try {
-    return derive(shifted as never) !== key;
+    return String(derive(shifted as never)) !== key;
   } catch {
     // A copy lacks the private fields of a class. In doubt, a dead letter is safer than a skip.
     return true;

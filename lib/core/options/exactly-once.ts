@@ -10,7 +10,7 @@ export type VersionMode = (typeof versionModes)[number];
 /** The longest stream, key or event id that is stored. Unit: characters. */
 export const maxKeyLength = 200;
 
-const idExpected = '"header", "delivery" or a function (data) => string';
+const idExpected = '"header", "delivery" or a function (data) => string | number';
 
 const streamExpected = `a string of 1 to ${maxKeyLength} characters`;
 
@@ -28,12 +28,12 @@ export class VersionOptions {
   @Expect(streamExpected, isKey)
   declare readonly stream: string;
   /**
-   * Returns the entity's id from the decoded payload, before pipes. Anything but 1 to 200 characters is a permanent
-   * failure (`UnusableKeyError`).
+   * Returns the entity's id from the decoded payload, before pipes. Anything but 1 to 200 characters or an integer is a
+   * permanent failure (`UnusableKeyError`).
    */
-  @ExpectGiven('a function (data) => string')
-  @Expect('a function (data) => string', isFunction)
-  declare readonly key: (data: never) => string;
+  @ExpectGiven('a function (data) => string | number')
+  @Expect('a function (data) => string | number', isFunction)
+  declare readonly key: (data: never) => string | number | bigint;
   /** Returns the entity's version: a safe integer, not below `first`. */
   @ExpectGiven('a function (data) => number')
   @Expect('a function (data) => number', isFunction)
@@ -83,12 +83,13 @@ export type ResolvedVersionOptions = Resolved<VersionOptions>;
  */
 export class InboxOptions {
   /**
-   * `'header'` uses the `id` of the publish. A function takes it from the payload, and returns 1 to 200 characters.
+   * `'header'` uses the `id` of the publish. A function takes it from the payload, and returns 1 to 200 characters
+   * or an integer.
    * `'delivery'` uses subject, sequence and timestamp, which detects redeliveries but not an event published twice.
    */
   @ExpectGiven(idExpected)
   @Expect(idExpected, (value) => value === 'header' || value === 'delivery' || isFunction(value))
-  declare readonly id: 'header' | 'delivery' | ((data: never) => string);
+  declare readonly id: 'header' | 'delivery' | ((data: never) => string | number | bigint);
   /**
    * The name under which ids are recorded; each consumer applies an event once. 1 to 200 characters.
    * @defaultValue service and subject, as `orders/payment:created`

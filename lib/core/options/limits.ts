@@ -1,7 +1,7 @@
 import { Expect, ExpectGiven, ExpectWholeNumber } from './rules.js';
 
 const rateExpected = 'a number from 0.1 to 1000';
-const keyExpected = 'a function (data) => string | undefined';
+const keyExpected = 'a function (data) => string | number | undefined';
 
 const isRate = (value: unknown): boolean => typeof value === 'number' && value >= 0.1 && value <= 1_000;
 
@@ -26,11 +26,11 @@ export class RateLimitOptions {
  * @publicApi
  */
 export class PerKeyOptions {
-  /** Returns an event's key from the decoded payload: 1 to 200 characters, or `undefined` for no limits. */
+  /** Returns an event's key from the decoded payload: 1 to 200 characters or an integer; `null` or `undefined` for no limits. */
   @ExpectGiven(keyExpected)
   @Expect(keyExpected, (value) => typeof value === 'function')
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- so that `(event) => event.customerId` compiles
-  declare readonly key: (data: any) => string | undefined;
+  declare readonly key: (data: any) => string | number | bigint | null | undefined;
   /**
    * How many events of one key run at once in each instance.
    * Unit: count, from 1.

@@ -36,10 +36,10 @@ export const undecodablePolicies = ['deadLetter', 'leave', 'ack'] as const;
 export type UndecodablePolicy = (typeof undecodablePolicies)[number];
 
 /**
- * Returns an event's lane, or `undefined` for none.
+ * Returns an event's lane, or `null` or `undefined` for none.
  * @publicApi
  */
-export type LaneOf = (data: never) => string | undefined;
+export type LaneOf = (data: never) => string | number | bigint | null | undefined;
 
 /**
  * In-process retries of a failed delivery, for as long as a quarter of its ack wait remains.
@@ -266,11 +266,11 @@ export class StanSubscriptionOptions {
   @ExpectOneOf(undecodablePolicies)
   readonly onUndecodable?: UndecodablePolicy;
   /**
-   * Returns an event's ordering key from the decoded payload: 1 to 200 characters, or `undefined` for none. Within this
-   * process, events with the same key run one at a time, in stored order. A failing event blocks its lane.
+   * Returns an event's ordering key from the decoded payload: 1 to 200 characters or an integer; `null` or `undefined` for
+   * none. Within this process, events with the same key run one at a time, in stored order. A failing event blocks its lane.
    * @defaultValue false
    */
-  @Expect('a function (data) => string | undefined, or false', isFunctionOrFalse)
+  @Expect('a function (data) => string | number | undefined, or false', isFunctionOrFalse)
   readonly lane?: LaneOf | false = false;
   /**
    * Only one member of the queue group handles events at a time, which extends the order of `lane` to all instances.

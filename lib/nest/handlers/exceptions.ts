@@ -3,7 +3,7 @@ import { RpcException } from '@nestjs/microservices';
 import type { FailureClassifier } from '../../core/delivery/classify-failure.js';
 import { hasBrand, setBrand } from '../../core/errors/base.js';
 import { MissingEventIdError, UnusableKeyError } from '../../core/errors/delivery.js';
-import { isError } from '../../core/errors/describe.js';
+import { describeValue, isError } from '../../core/errors/describe.js';
 import { isValidationFailure } from '../../core/errors/exception-detail.js';
 import { getThrowingPipe } from '../patches/pipe-errors.js';
 
@@ -38,7 +38,12 @@ export class RetryLaterException extends RpcException {
     this.countsAsAttempt = given?.countsAsAttempt !== false;
     this.throttle = given?.throttle === true;
     if (!Number.isFinite(delayMs) || delayMs < 0) {
-      throw new RangeError(`RetryLaterException: delayMs must be a finite number of at least 0, got ${delayMs}`);
+      // A string is usually the header Retry-After, which counts seconds.
+      const got =
+        typeof (delayMs as unknown) === 'string'
+          ? `${describeValue(delayMs)}; convert it, as in Number(seconds) * 1000`
+          : delayMs;
+      throw new RangeError(`RetryLaterException: delayMs must be a finite number of at least 0, got ${got}`);
     }
   }
 }

@@ -501,7 +501,8 @@ describe('the lane key', () => {
       'a throw of no id',
     ],
     ['an empty string', () => '', '""'],
-    ['a number', () => 7 as never, '7'],
+    ['a fraction', () => 7.5, '7.5'],
+    ['an integer that may have been rounded', () => 2 ** 53, '9007199254740992'],
     ['a promise', () => Promise.reject(new Error('never awaited')) as never, 'a promise'],
     ['more than 200 characters', () => 'x'.repeat(201), ''],
     ['a NUL character', () => 'a\0b', ''],
@@ -513,8 +514,15 @@ describe('the lane key', () => {
     const [failure] = harness.eventsOf('handlerError');
     expect(failure?.error).toMatchObject({ code: 'STAN_UNUSABLE_KEY', option: 'lane', sequence: 1 });
     expect((failure?.error as Error).message).toContain(received);
-    expect((failure?.error as Error).message).toContain('without NUL, or undefined for no lane');
+    expect((failure?.error as Error).message).toContain('without NUL, or null or undefined for no lane');
     expect(harness.left()).toEqual(nothing);
+  });
+
+  it('is the same for 7, 7n and "7", and null is none', async () => {
+    const keys = [7, 7n, '7', null, null];
+    const harness = new Lanes({ lane: () => keys.shift() });
+    for (const sequence of [1, 2, 3, 4, 5]) await harness.send(sequence, 'a');
+    expect(harness.started()).toEqual([1, 4, 5]);
   });
 
   it('may have 200 characters', async () => {

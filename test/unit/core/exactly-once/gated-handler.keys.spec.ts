@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { getEntity, getMessageId } from '../../../../lib/core/exactly-once/gated-handler.js';
+import { checkForRoundedKey } from '../../../../lib/core/exactly-once/rounded-keys.js';
 import type { InboxOptions, ResolvedVersionOptions } from '../../../../lib/core/options/exactly-once.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 
@@ -14,7 +15,7 @@ const message = {
   redeliveryCount: 0,
   native: undefined,
 };
-const notKeys = [undefined, null, '', 5, 'k'.repeat(201), 'a\0b', '\ud800'];
+const notKeys = [undefined, null, '', 1.5, 2 ** 53, 'k'.repeat(201), 'a\0b', '\ud800'];
 
 function versionOptions(over: Partial<ResolvedVersionOptions> = {}): ResolvedVersionOptions {
   const given = { stream: 'ticket', key: () => 'a', version: () => 3, ...over };
@@ -54,6 +55,10 @@ describe('the entity and version of an event', () => {
     });
   }
 
+  it.each([0, 42, -1, 2n ** 64n])('take the integer %s as a key, in decimal', (key) => {
+    expect(entity({ key: () => key }).key).toBe(String(key));
+  });
+
   for (const key of notKeys) {
     it(`reject the key ${JSON.stringify([key]).slice(0, 12)}`, () => {
       expect(() => entity({ key: () => key as string })).toThrow(
@@ -91,6 +96,13 @@ describe('the id of an event', () => {
 
   it('can come from a function of its payload', () => {
     expect(getId((data: { id: string }) => data.id, undefined, { id: 'p1' })).toBe('p1');
+  });
+
+  it('can be an integer, which is exact although another number of the payload is rounded', () => {
+    const [derive, data] = [({ id }) => id, { id: 42, total: 2 ** 60 }];
+    const key = getId(derive, undefined, data);
+    expect(key).toBe('42');
+    expect(checkForRoundedKey({ option: 'inbox.id', derive, key }, data, message)).toBeUndefined();
   });
 
   for (const id of notKeys) {

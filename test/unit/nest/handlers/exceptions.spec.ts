@@ -128,3 +128,7 @@ describe('the options of RetryLaterException', () => {
     expect(exception).toMatchObject({ message: 'busy', countsAsAttempt: true, throttle: false });
   });
 });
+
+it('RetryLaterException rejects a delay in a string, and shows the conversion', () => {
+  expect(() => new RetryLaterException('30' as never)).toThrow('got "30"; convert it, as in Number(seconds) * 1000');
+});
