@@ -1,7 +1,9 @@
 # The real server, Postgres and both services on one machine:
 #   docker compose -f infra/docker-compose.yml up --build
+# The same shop on three JetStream servers, from the profile "jetstream":
+#   docker compose -f infra/docker-compose.yml up --build tickets-jetstream orders-jetstream
 
-# Shared by both services.
+# Shared by all services of the shop.
 x-service: &service
   build: { context: .., dockerfile: infra/Dockerfile }
   image: nestjs-stan-sample:0.3.0
@@ -28,6 +30,37 @@ x-service: &service
     timeout: 3s
     retries: 12
 
+x-service-on-jetstream: &service-on-jetstream
+  <<: *service
+  profiles: [jetstream]
+  depends_on:
+    nats-0: { condition: service_healthy }
+    nats-1: { condition: service_healthy }
+    nats-2: { condition: service_healthy }
+    postgres-jetstream: { condition: service_healthy }
+
+x-jetstream-environment: &jetstream-environment
+  NATS_DRIVER: jetstream
+  NATS_URL: nats://nats-0.nats:4222,nats://nats-1.nats:4222,nats://nats-2.nats:4222
+  STREAM_REPLICAS: '3'
+  PORT: '3000'
+
+# Shared by the three JetStream servers. Their network aliases are the names that they have in Kubernetes.
+x-nats: &nats
+  profiles: [jetstream]
+  image: nats:2.15.2-alpine
+  command: [--config, /etc/nats/nats.conf]
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ['no-new-privileges:true']
+  stop_grace_period: 30s
+  restart: unless-stopped
+  healthcheck:
+    test: [CMD, wget, -q, -O, /dev/null, 'http://127.0.0.1:8222/healthz']
+    interval: 2s
+    timeout: 3s
+    retries: 60
+
 services:
   nats-streaming:
     image: nats-streaming:0.25.6
@@ -41,7 +74,7 @@ services:
     stop_grace_period: 30s
     restart: unless-stopped
 
-  postgres:
+  postgres: &postgres
     image: postgres:18
     environment:
       POSTGRES_PASSWORD: shop
@@ -79,6 +112,57 @@ services:
       PORT: '3000'
     ports: ['127.0.0.1:3002:3000']
 
+  nats-0:
+    <<: *nats
+    environment: { SERVER_NAME: nats-0 }
+    networks: { default: { aliases: [nats-0.nats] } }
+    ports: ['127.0.0.1:4230:4222', '127.0.0.1:8230:8222']
+    volumes: ['nats-0:/data', './nats/nats.conf:/etc/nats/nats.conf:ro']
+
+  nats-1:
+    <<: *nats
+    environment: { SERVER_NAME: nats-1 }
+    networks: { default: { aliases: [nats-1.nats] } }
+    ports: ['127.0.0.1:4231:4222', '127.0.0.1:8231:8222']
+    volumes: ['nats-1:/data', './nats/nats.conf:/etc/nats/nats.conf:ro']
+
+  nats-2:
+    <<: *nats
+    environment: { SERVER_NAME: nats-2 }
+    networks: { default: { aliases: [nats-2.nats] } }
+    ports: ['127.0.0.1:4232:4222', '127.0.0.1:8232:8222']
+    volumes: ['nats-2:/data', './nats/nats.conf:/etc/nats/nats.conf:ro']
+
+  # Two shops that shared a database would publish each other's outbox events.
+  postgres-jetstream:
+    <<: *postgres
+    profiles: [jetstream]
+    volumes:
+      - postgres-jetstream:/var/lib/postgresql
+      - ./postgres/create-databases.sql:/docker-entrypoint-initdb.d/create-databases.sql:ro
+
+  tickets-jetstream:
+    <<: *service-on-jetstream
+    command: [dist/sample-app/tickets/main.js]
+    environment:
+      <<: *jetstream-environment
+      NATS_CLIENT_ID: tickets-0
+      DATABASE_URL: postgres://postgres:shop@postgres-jetstream:5432/tickets
+    ports: ['127.0.0.1:3011:3000']
+
+  orders-jetstream:
+    <<: *service-on-jetstream
+    command: [dist/sample-app/orders/main.js]
+    environment:
+      <<: *jetstream-environment
+      NATS_CLIENT_ID: orders-0
+      DATABASE_URL: postgres://postgres:shop@postgres-jetstream:5432/orders
+    ports: ['127.0.0.1:3012:3000']
+
 volumes:
   stan:
   postgres:
+  nats-0:
+  nats-1:
+  nats-2:
+  postgres-jetstream:

@@ -114,7 +114,7 @@ export const weekly: Readonly<Record<string, readonly string[]>> = {
     'cli/disk-full',
     'store-migration/',
   ]),
-  'e2e-real': specs('e2e', ['infra/command-lines.real', 'sample-app/crashes.real']),
+  'e2e-real': specs('e2e', ['infra/{command-lines,jetstream-cluster}.real', 'sample-app/crashes.real']),
   'foreign-clients': specs('foreign-clients', ['after-migration', 'nats-headers']),
   stress: specs('stress', ['broker/store-crash']),
 };

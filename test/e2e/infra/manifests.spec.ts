@@ -1,11 +1,10 @@
 import type { Container, PodSpec, Secret, Service } from 'kubernetes-types/core/v1.js';
 import { describe, expect, it } from 'vitest';
-import { readServiceEnvironment } from '../../../sample-app/service/service-environment.js';
 import { services } from '../../../sample-app/service/service-environment.js';
 import { findViolations } from './kubernetes-schema.js';
 import { getContainer, parseManifests, readInfra, readManifests, statefulSet } from './manifests.js';
 
-const workloads = ['nats-streaming', 'nats-streaming-cluster', 'postgres', ...services] as const;
+const workloads = ['nats', 'nats-streaming', 'nats-streaming-cluster', 'postgres', ...services] as const;
 const podOf = (name: string): PodSpec => statefulSet(name).spec?.template.spec ?? { containers: [] };
 
 describe('the manifests of infra/k8s', () => {
@@ -111,17 +110,19 @@ describe('the manifests of infra/k8s', () => {
     expect(flag('--dir')?.startsWith(`${volumeMounts?.[0]?.mountPath ?? '?'}/`)).toBe(true);
   });
 
-  it('spread the cluster over three machines, and allow one disruption at a time', () => {
-    const name = 'nats-streaming-cluster';
-    const { replicas, podManagementPolicy } = statefulSet(name).spec ?? {};
-    expect([replicas, podManagementPolicy]).toEqual([3, 'Parallel']);
-    const [term] = podOf(name).affinity?.podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution ?? [];
-    const labels = statefulSet(name).spec?.template.metadata?.labels ?? {};
-    expect(term?.topologyKey).toBe('kubernetes.io/hostname');
-    expect(labels).toMatchObject(term?.labelSelector?.matchLabels ?? { missing: 'selector' });
-    const budget = readManifests().find((it) => it.kind === 'PodDisruptionBudget' && it.metadata.name === name);
-    expect(budget).toMatchObject({ spec: { maxUnavailable: 1 } });
-  });
+  it.each(['nats', 'nats-streaming-cluster'])(
+    'spread %s over three machines, and allow one disruption at a time',
+    (name) => {
+      const { replicas, podManagementPolicy } = statefulSet(name).spec ?? {};
+      expect([replicas, podManagementPolicy]).toEqual([3, 'Parallel']);
+      const [term] = podOf(name).affinity?.podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution ?? [];
+      const labels = statefulSet(name).spec?.template.metadata?.labels ?? {};
+      expect(term?.topologyKey).toBe('kubernetes.io/hostname');
+      expect(labels).toMatchObject(term?.labelSelector?.matchLabels ?? { missing: 'selector' });
+      const budget = readManifests().find((it) => it.kind === 'PodDisruptionBudget' && it.metadata.name === name);
+      expect(budget).toMatchObject({ spec: { maxUnavailable: 1 } });
+    },
+  );
 
   it('name every pod of the cluster as a route and as a peer', () => {
     const { args = [] } = getContainer('nats-streaming-cluster');
@@ -131,21 +132,29 @@ describe('the manifests of infra/k8s', () => {
     expect(list('--routes')).toEqual(pods.map((pod) => `nats://${pod}.nats-streaming-cluster:6222`));
   });
 
+  it('give JetStream the configuration of Compose, with every pod as a route and time for lame duck mode', () => {
+    const config = readInfra('nats/nats.conf');
+    const map = readManifests().find(({ kind, metadata }) => kind === 'ConfigMap' && metadata.name === 'nats');
+    expect(map).toMatchObject({ data: { 'nats.conf': config } });
+    expect(config).toContain(`routes: [${[0, 1, 2].map((index) => `nats://nats-${index}.nats:6222`).join(', ')}]`);
+    const lameDuckSeconds = Number(/^lame_duck_duration: (\d+)s$/m.exec(config)?.[1]);
+    expect(podOf('nats').terminationGracePeriodSeconds).toBeGreaterThan(lameDuckSeconds);
+  });
+
   describe.each(services)('the service %s', (name) => {
     it('uses the pod name as its client id, and has all required variables', () => {
       const env = getContainer(name).env ?? [];
       expect(env.find((variable) => variable.name === 'NATS_CLIENT_ID')?.valueFrom).toEqual({
         fieldRef: { fieldPath: 'metadata.name' },
       });
-      const read = readServiceEnvironment(name, environmentOf(name, `${name}-0`));
-      expect(read).toMatchObject({
-        clientId: `${name}-0`,
-        natsUrls: ['nats://nats-streaming:4222'],
-        port: getContainer(name).ports?.[0]?.containerPort,
-        databaseUrl: expect.stringMatching(new RegExp(`^postgres://.+@postgres:5432/${name}$`)) as string,
-      });
       const serverArgs = getContainer('nats-streaming').args ?? [];
-      expect(read.clusterId).toBe(serverArgs[serverArgs.indexOf('-cid') + 1]);
+      expect(environmentOf(name, `${name}-0`)).toMatchObject({
+        NATS_CLIENT_ID: `${name}-0`,
+        NATS_URL: 'nats://nats-streaming:4222',
+        NATS_CLUSTER_ID: serverArgs[serverArgs.indexOf('-cid') + 1],
+        PORT: String(getContainer(name).ports?.[0]?.containerPort),
+        DATABASE_URL: expect.stringMatching(new RegExp(`^postgres://.+@postgres:5432/${name}$`)) as string,
+      });
     });
 
     it('has a termination grace period longer than the drain timeout', () => {

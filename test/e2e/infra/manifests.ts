@@ -49,6 +49,9 @@ export interface ComposeService {
   readonly environment?: Readonly<Record<string, string>>;
   readonly stop_grace_period?: string;
   readonly volumes?: readonly string[];
+  readonly profiles?: readonly string[];
+  readonly networks?: { readonly default: { readonly aliases: readonly string[] } };
+  readonly ports?: readonly string[];
   readonly depends_on?: Readonly<Record<string, unknown>>;
 }
 
