@@ -237,6 +237,7 @@ export {
   MalformedMessageError,
   MissingEventIdError,
   NoTransactionError,
+  HandlerTimeoutError,
   UnfinishedHandlerError,
   UndecodablePayloadError,
   UnusableKeyError,

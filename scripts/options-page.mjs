@@ -11,7 +11,7 @@ const { entryPoints } = JSON.parse(readFileSync(join(root, 'typedoc.json'), 'utf
 /** What most services set. The page lists these first. */
 const commonOptions = {
   'The service': ['service', 'store', 'outbox', 'contract', 'driver', 'drainTimeoutMs'],
-  'A handler': ['ackWaitMs', 'concurrency', 'maxDeliveries', 'backoffMs', 'inbox', 'version', 'lane', 'rateLimit'],
+  'A handler': ['timeoutMs', 'concurrency', 'maxDeliveries', 'backoffMs', 'inbox', 'version', 'lane', 'rateLimit'],
 };
 
 /** Heading -> option type -> prefix of its option names. Each option gets a heading, so that pages can link to it. */

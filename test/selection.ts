@@ -31,7 +31,7 @@ export const slow = {
     'scripts/',
     'secrets',
     'testing/webhooks-page',
-    'testing/stan-test-harness.{clock,jetstream,limits,schedules}',
+    'testing/stan-test-harness.{clock,jetstream,limits,schedules,timeouts}',
   ]),
   contract: specs('contract', [
     'admin/',
@@ -102,6 +102,8 @@ export const weekly: Readonly<Record<string, readonly string[]>> = {
     'delayed-events-ledger.real',
     'migrate/!(live-move)',
   ]),
+  // The gate has the rollback of each adapter in transaction-rules, and a timeout on pg in contract/sources.
+  stores: specs('stores', ['timeouts']),
   'faults-jetstream': specs('faults', ['exactly-once-under-kills']),
   e2e: specs('e2e', [
     // The tutorial runs these programs.

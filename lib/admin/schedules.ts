@@ -7,7 +7,7 @@ import { getSchedulesSubject } from '../core/options/service.js';
 import { subjectProblem } from '../core/options/subscription.js';
 import { decodeHeaders } from '../core/payload/headers.js';
 import { getServiceName, ownSubscriptions } from '../core/reports/channel-info.js';
-import type { ChannelInfo } from '../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../core/reports/channel-info.js';
 import { listReportedSchedules } from '../core/reports/handler-timing.js';
 import { inParallel } from '../core/util/in-parallel.js';
 import type * as Api from './api/schedules.js';
@@ -15,7 +15,7 @@ import type { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
 import { EventTracer } from './events/event-tracer.js';
 import type { TraceSetup } from './events/event-tracer.js';
 import * as is from './shared/arguments.js';
-import { readConcurrency, readFirst, readLast } from './shared/channel-reader.js';
+import { readConcurrency, readLast, readMessages } from './shared/channel-reader.js';
 import type { StoredMessage } from './shared/channel-reader.js';
 import { currentUser } from './shared/context.js';
 import type { AdminContext } from './shared/context.js';
@@ -101,7 +101,7 @@ export class Schedules implements Api.StanAdminSchedules {
     const notEnded = `"${subject}" has noOverlap, and its previous run has not ended`;
     const pending = ownSubscriptions(channel, service).find(({ unacked }) => unacked > 0);
     if (pending === undefined || activity === 'running') throw new AdminError('STAN_REJECTED', notEnded);
-    const event = await readFirst((await session.connect()).driver, subject, (pending.handledUpTo ?? 0) + 1);
+    const event = await this.readOldestUnacked(pending);
     const failure = failed.find(({ sequence }) => sequence === event?.sequence);
     if ((failure === undefined || activity === 'unknown') && !force) {
       const advice = `${notEnded}, but no instance reports running it; if its instance has crashed, repeat this with`;
@@ -113,6 +113,15 @@ export class Schedules implements Api.StanAdminSchedules {
     if (done === 0 && (await (await session.channels()).redeliver?.(pending, event.sequence)) !== true)
       throw new AdminError('STAN_REJECTED', `${notEnded}: it has just been redelivered`);
     return decodeHeaders(event.headerText).get('id') ?? event.storedAt.toISOString();
+  }
+
+  private async readOldestUnacked(pending: SubscriptionFacts): Promise<StoredMessage | undefined> {
+    const { subject, handledUpTo = 0, lastSent, startedAt = { sequence: lastSent } } = pending;
+    // The ack floor is 0 until the first event is acked, wherever the consumer has started.
+    const start = handledUpTo > 0 ? { sequence: handledUpTo + 1 } : startedAt;
+    const startAt = 'sequence' in start ? start : { time: new Date(start.timeMs) };
+    const { driver } = await this.context.session.connect();
+    return (await readMessages(driver, subject, { startAt, isLast: () => true }))[0];
   }
 
   /** A job counts while its durable exists. Instances of earlier releases report their schedules, but store none. */
@@ -209,7 +218,9 @@ interface Job {
 function getActivity(instances: readonly RunningInstance[], { service, subject }: Api.ScheduleItem): Job['activity'] {
   const isBusy = instances
     .flatMap(({ handlers = [] }) => handlers)
-    .some((one) => one.service === service && one.subject === subject && one.running + one.waiting > 0);
+    .some(
+      (one) => one.service === service && one.subject === subject && one.running + one.waiting + (one.delayed ?? 0) > 0,
+    );
   if (isBusy) return 'running';
   return instances.every(({ handlers }) => handlers !== undefined) ? 'idle' : 'unknown';
 }

@@ -36,12 +36,14 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 
   /**
-   * Aborts when the transport stops waiting for this run: `drainTimeoutMs` has passed in a shutdown, or an operator has
-   * dead-lettered the event. Pass it to `fetch()` and other calls, and let their error propagate: a failure after the abort
-   * does not count, whereas a handler that returns during a shutdown still acks its event.
+   * Aborts when this run should stop: it has exceeded `timeoutMs`, `drainTimeoutMs` has passed in a shutdown, or an
+   * operator has dead-lettered the event. Pass it to `fetch()` and other calls, and call `throwIfAborted()` in loops. Once a
+   * handler has read it, returning after the abort is like throwing the reason, except in a shutdown without `timeoutMs`.
    */
   get signal(): AbortSignal {
-    return this.args[0].signal;
+    const [delivery] = this.args;
+    delivery.isSignalRead = true;
+    return delivery.signal;
   }
 
   /** The subject (STAN: channel) the event was published on. */
@@ -72,7 +74,8 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /**
    * Whether the event becomes a dead letter if this run fails, because `backoffMs` or `maxDeliveries` is used up and no
    * `retry` follows. The handler can then compensate and return. After `false` the event runs again, if need be in one
-   * extra delivery, unless the failure is final. With `sparesOutages` it is false, except in a replay.
+   * extra delivery, unless the failure is final. With `sparesOutages` it is false, except in a replay. It is true once an
+   * operator has dead-lettered the event, and false once a shutdown has aborted the run.
    */
   isLastAttempt(): boolean {
     return this.args[0].isLastAttempt();

@@ -29,12 +29,12 @@ export function watchHandlers(server: ServerStan, watcher: HandlerWatcher): void
   server.on('parked', ({ subject, sequence }) => watcher.skipped(subject, sequence, 'parked, since it came early'));
 }
 
-/** A run within a transaction of the event store is reported when that transaction has ended, any other run at once. */
+/** A run is reported at once, unless the server decides its outcome: in a transaction of the event store, or after an abort. */
 class HandlerRuns {
   private readonly begun = new Set<string>();
   /** Events whose latest run has thrown, which was reported already. */
   private readonly thrown = new Set<string>();
-  private readonly uncommitted = new Map<HandlerDelivery, { key: string; data: unknown; context: StanContext }>();
+  private readonly undecided = new Map<HandlerDelivery, { key: string; data: unknown; context: StanContext }>();
 
   constructor(private readonly watcher: HandlerWatcher) {}
 
@@ -46,17 +46,19 @@ class HandlerRuns {
       this.begun.add(key);
       this.thrown.delete(key);
       // A transaction is repeated after a conflict.
-      this.uncommitted.delete(delivery);
+      this.undecided.delete(delivery);
       try {
         // Streams and generators are consumed here, so the server receives no result.
         await untilComplete(await callback(data, context));
       } catch (error) {
-        this.thrown.add(key);
-        this.watcher.failed(data, context, error);
+        if (delivery.abortedBy === undefined) {
+          this.thrown.add(key);
+          this.watcher.failed(data, context, error);
+        } else this.undecided.set(delivery, { key, data, context });
         throw error;
       }
-      if (transaction === undefined) this.watcher.handled(data, context);
-      else this.uncommitted.set(delivery, { key, data, context });
+      if (transaction === undefined && delivery.abortedBy === undefined) this.watcher.handled(data, context);
+      else this.undecided.set(delivery, { key, data, context });
       return undefined;
     };
     // Nest stores a handler's metadata on the function itself.
@@ -65,9 +67,9 @@ class HandlerRuns {
 
   /** The event may have several handlers. Those whose transaction has committed have acked it. */
   reportCommitted(key: string): void {
-    for (const [delivery, run] of this.uncommitted) {
+    for (const [delivery, run] of this.undecided) {
       if (run.key !== key || !delivery.isSettled()) continue;
-      this.uncommitted.delete(delivery);
+      this.undecided.delete(delivery);
       this.watcher.handled(run.data, run.context);
     }
   }
@@ -77,9 +79,9 @@ class HandlerRuns {
     const key = toKey({ subject, sequence });
     if (!this.begun.has(key)) this.watcher.rejected(subject, sequence, error);
     if (this.thrown.delete(key)) return;
-    const [delivery, run] = [...this.uncommitted].find(([, candidate]) => candidate.key === key) ?? [];
+    const [delivery, run] = [...this.undecided].find(([, candidate]) => candidate.key === key) ?? [];
     if (delivery === undefined || run === undefined) return;
-    this.uncommitted.delete(delivery);
+    this.undecided.delete(delivery);
     this.watcher.failed(run.data, run.context, error);
   }
 }

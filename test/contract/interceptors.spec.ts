@@ -1,6 +1,7 @@
+import { once } from 'node:events';
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';
-import type { StanSubscriptionOptions } from 'nestjs-stan';
+import type { StanContext, StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { NEVER, catchError, from, map, of, take, throwError, timeout } from 'rxjs';
 import type { Observable } from 'rxjs';
@@ -83,6 +84,13 @@ contract('a run whose interceptor finishes before the handler', (t) => {
     await t.eventually(() => seen.handled === 1);
     expect(runs).toBe(2);
     expect(seen.errors).toMatchObject([{ code: 'STAN_UNFINISHED_HANDLER', waitedMs: 1_000 }]);
+  });
+
+  it('with timeoutMs waits for the handler until its timeout aborts it', async () => {
+    const run = (_data, { signal }: StanContext) => once(signal, 'abort');
+    const seen = await handle(around(timeout(5)), run, { timeoutMs: 100 });
+    await eventually(() => seen.errors.length > 0);
+    expect(seen.errors[0]).toMatchObject({ code: 'STAN_HANDLER_TIMEOUT' });
   });
 
   it.each<[string, MethodDecorator, Handle]>([

@@ -1,13 +1,17 @@
+import { once } from 'node:events';
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler, ExecutionContext } from '@nestjs/common';
 import { NonRetriableException, RetryLaterException } from 'nestjs-stan';
+import type { StanContext } from 'nestjs-stan';
 import { timeout } from 'rxjs';
 import { expect, it } from 'vitest';
 import { contract } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
+import { runCommand } from '../support/run-command.js';
 import { SourceFixture, sources } from '../support/sources.js';
 import type { SourceEvent } from '../support/sources.js';
-import { latch, quietFor } from '../support/wait.js';
+import { eventually, latch, quietFor } from '../support/wait.js';
 
 const postgres = usePostgres();
 
@@ -140,6 +144,36 @@ for (const source of sources) {
       ends.open();
       await t.eventually(() => fixture.reported.failures.length === 1);
       expect(fixture.reported.failures).toMatchObject([{ name: 'TimeoutError' }]);
+    });
+
+    it('is rolled back at its timeout, but fails only when its handler has ended, in whatever instance', async () => {
+      const fixture = createFixture();
+      const { started, handle, endAll } = heldHandler();
+      const options = { timeoutMs: 50, ackWaitMs: 30_000, maxDeliveries: 1 };
+      await fixture.start(options, handle);
+      await fixture.send('a');
+      await t.eventually(() => started.length === 1);
+      await quietFor(100);
+      await fixture.start(options, handle);
+      await quietFor(300);
+      expect([started, fixture.reported.failures]).toEqual([['a'], []]);
+      endAll();
+      await t.eventually(() => fixture.reported.deadLetters.length === 1);
+      expect(fixture.reported.deadLetters).toMatchObject([{ code: 'STAN_HANDLER_TIMEOUT' }]);
+    });
+
+    it('is aborted and dead-lettered by dead-letters add while it runs', async () => {
+      const fixture = createFixture();
+      let runs = 0;
+      const handle = (_event: SourceEvent, { signal }: StanContext) => ((runs += 1), once(signal, 'abort'));
+      await fixture.start({ timeoutMs: 600_000 }, handle, [], { control: fresh('control') });
+      await fixture.send('a');
+      await t.eventually(() => runs === 1);
+      const flags = ['--service', fixture.service, '--sequence', '1'];
+      const { err, exitCode } = await runCommand(t.broker, 'dead-letters', 'add', fixture.subject, ...flags);
+      expect([exitCode, err]).toEqual([0, expect.stringContaining('the run may still succeed')]);
+      await eventually(() => fixture.reported.deadLetters.length === 1);
+      expect([runs, fixture.reported.deadLetters]).toMatchObject([1, [{ name: 'DeadLetterRequest' }]]);
     });
 
     it('is kept if the service stops before running it', async () => {

@@ -1,4 +1,4 @@
-import type { ServerStan, StanSubscriptionOptions } from 'nestjs-stan';
+import type { ServerStan, StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { durableQueue } from 'nestjs-stan';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import type { PostgresEventStoreOptions, StanSql } from 'nestjs-stan/postgres';
@@ -65,7 +65,7 @@ export class SourceFixture {
   isStoreAway = false;
   /** While true, the events of the handler under test cannot be decoded. */
   areBytesBad = false;
-  private readonly service = fresh('orders');
+  readonly service = fresh('orders');
   private readonly store: PostgresEventStore<pg.PoolClient>;
 
   constructor(
@@ -85,6 +85,7 @@ export class SourceFixture {
     options: StanSubscriptionOptions,
     handle: Handle,
     decorators: readonly MethodDecorator[] = [],
+    server: Partial<StanServerOptions> = {},
   ): Promise<StanApp> {
     const { id: key, version } = {
       id: (event: SourceEvent) => event.id,
@@ -103,8 +104,8 @@ export class SourceFixture {
         listenerFor(this.subject, { ...shared, deadLetter: { subject: this.dead }, ...options }, handle, decorators),
         listenerFor(this.predecessors, shared, () => undefined),
       ],
-      server: { deserializer, store: () => this.store, subscription: durableQueue(this.service) },
-      onServer: (server) => this.listenTo(server),
+      server: { deserializer, store: () => this.store, subscription: durableQueue(this.service), ...server },
+      onServer: (created) => this.listenTo(created),
     });
   }
 

@@ -243,6 +243,9 @@ export interface StanAdminDeadLetters {
   outcome(query: DeadLetterQueueQuery & { readonly last: number }): Promise<DeadLetterReplayOutcome>;
   /** Marks dead letters as done without sending them. */
   drop(request: DeadLetterActionRequest): Promise<DeadLetterActionResult>;
-  /** Asks a service to dead-letter events at their next delivery, without running the handler. */
+  /**
+   * Asks a service to dead-letter events at their next delivery, without running the handler. A running handler is aborted
+   * at once; `warnings` names its event, since the run may still succeed.
+   */
   add(request: DeadLetterAddRequest): Promise<ActionResult>;
 }

@@ -2,8 +2,10 @@ import { maxDeadLetterRequests, withRequests } from '../../core/dead-letters/dea
 import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
+import type { RunningEvent } from '../../core/instances/instance-query.js';
 import { parsePauses } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
+import { subjectProblem } from '../../core/options/subscription.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
 import type { ChannelSource } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
@@ -17,7 +19,7 @@ import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
 import { ignoreUnavailable, requireChannel } from '../shared/session.js';
 
-/** Asks a service to dead-letter events at their next delivery, without running their handler. */
+/** Asks a service to dead-letter events: it aborts a running handler, and starts none at the next delivery. */
 export async function addDeadLetters(context: AdminContext, request: DeadLetterAddRequest): Promise<ActionResult> {
   const { session, instances, mayCreateChannels } = context;
   const { service, subject, by = currentUser() } = request;
@@ -30,29 +32,35 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
   const { driver } = connection;
   const channels = !session.hasChannels && mayCreateChannels ? undefined : await session.channels();
   const reports = await instances.query({ subject, sequences });
-  // A parked event is acked, but its handler can still hang.
-  const hanging = reports.events.filter((event) => event.service === service && event.isParked === true);
-  const others = sequences.filter((sequence) => !hanging.some((event) => event.sequence === sequence));
+  // Any client can send such a report.
+  const running = reports.running.filter(
+    (event) => event.service === service && subjectProblem((event.replay ?? event).subject) === undefined,
+  );
+  const reported: RunningEvent[] = [...running, ...reports.events.filter((event) => event.service === service)];
+  // A parked or replayed event is acked, but its handler can still be running.
+  const acked = reported.filter(({ isParked, replay }) => isParked === true || replay !== undefined);
+  const others = sequences.filter((sequence) => !acked.some((event) => event.sequence === sequence));
   if (channels !== undefined) await assertPending(channels, subject, service, others);
-  const events = await inParallel(sequences, readConcurrency, (sequence) => readEvent(driver, subject, sequence));
+  const events = await inParallel(sequences, readConcurrency, async (sequence) => {
+    // A request for the original would also end every later replay.
+    const stored = acked.find((event) => event.sequence === sequence)?.replay ?? { subject, sequence };
+    const { timestampNs } = await readEvent(driver, stored.subject, stored.sequence);
+    return { subject: stored.subject, sequence: stored.sequence, timestampNs };
+  });
   const control = request.control ?? findControl(reports, service);
   const paused = await readControl(driver, channels, control, service);
-  if (reports.events.some((event) => event.service === service && !event.canDeadLetter))
+  if (reported.some(({ canDeadLetter }) => !canDeadLetter))
     throw new AdminError(
       'STAN_REJECTED',
       `the handler of "${subject}" in "${service}" has no option deadLetter; nothing was changed`,
     );
   const at = new Date().toISOString();
-  const requests = events.map(({ sequence, timestampNs }): DeadLetterRequest => ({
-    service,
-    subject,
-    sequence,
-    timestampNs,
-    by,
-    at,
-  }));
+  const requests = events.map((event): DeadLetterRequest => ({ service, ...event, by, at }));
   await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
-  return { done: sequences.length, remaining: 0, warnings: [] };
+  const warnings = [...new Set(running.map(({ sequence }) => sequence))].map(
+    (sequence) => `${subject} #${sequence} is running, and its signal aborts now; the run may still succeed`,
+  );
+  return { done: sequences.length, remaining: 0, warnings };
 }
 
 async function assertPending(

@@ -106,8 +106,8 @@ export function getServiceFlags({ instances = [], typedFlags = [] }: Snapshot, s
 }
 
 const hangingAdvice =
-  'find what the handler waits for, such as a lock or an exhausted pool, and give that call a timeout; ' +
-  'if it is only slow, raise ackWaitMs';
+  'find what the handler waits for, such as a lock or an exhausted pool, and pass context.signal to that call; ' +
+  'set timeoutMs to the time that the handler may take';
 
 type EventGroup = [FailingEvent, ...FailingEvent[]];
 

@@ -162,7 +162,9 @@ export function dropDeadLetters(
 export async function addDeadLetters(subject: string, options: AddOptions, io: CliIo): Promise<void> {
   const { service, control } = options;
   const sequences = [...new Set(options.sequence)];
-  await withQueue(options, io, ({ deadLetters }) => deadLetters.add({ service, subject, sequences, control }));
+  const request = { service, subject, sequences, control };
+  const { warnings } = await withQueue(options, io, ({ deadLetters }) => deadLetters.add(request));
+  printWarnings(io, warnings);
   if (options.json === true) printJson(io, { service, subject, sequences });
   else
     for (const sequence of sequences)

@@ -55,7 +55,7 @@ function addSettling(program: Command, io: CliIo): void {
 
 function addRequesting(program: Command, io: CliIo): void {
   const add = addConnectionFlags(program.command('add'), io)
-    .description('has a service dead-letter an event at its next delivery, without running the handler')
+    .description('has a service dead-letter an event; a running handler is aborted, but may still succeed')
     .argument('<subject>', 'the subject of the event', toSubject)
     .requiredOption('--service <name>', 'its queue group, or its durable name if it has no group')
     .requiredOption('--sequence <numbers>', 'the sequence of the event, or several joined by commas', collectSequences)

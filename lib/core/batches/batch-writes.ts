@@ -1,3 +1,4 @@
+import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { stalledForMs, stallLimitMs, toStallProblem } from '../reports/problems.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import { realTimeOf } from '../util/clock.js';
@@ -53,7 +54,7 @@ export class BatchWrites {
       });
       timer.unref();
     };
-    checkAfter(Math.max(...runs.map(({ scope }) => scope.options.ackWaitMs)));
+    checkAfter(Math.max(...runs.map(({ scope }) => getConfiguredAckWaitMs(scope.options))));
     return () => {
       timer.cancel();
       this.waitingSinceMs = this.used > (isHeld ? 1 : 0) ? clock.nowMs() : undefined;
@@ -65,10 +66,11 @@ export class BatchWrites {
 
   /** The problem expires, since the events may have gone to another instance or to the dead letters. */
   private reportStall({ scope, delivery }: BatchRun, itemCount: number, startedAtMs: number, nowMs: number): void {
-    const { ackWaitMs } = scope.options;
+    const ackWaitMs = getConfiguredAckWaitMs(scope.options);
+    const { timeoutMs = 0 } = scope.options;
     const sinceMs = (this.waitingSinceMs ??= startedAtMs);
     const forMs = stalledForMs({ sinceMs, ackWaitMs }, nowMs);
-    if (forMs === undefined) return;
+    if (forMs === undefined || forMs < timeoutMs + ackWaitMs) return;
     const { subject, sequence } = delivery.message;
     const stall = {
       work: `the StanBatch of "${subject}" in ${scope.name}`,

@@ -19,6 +19,8 @@ export interface DeadLetterRequest {
 export class DeadLetterRequests {
   private bySequence = new Map<number, DeadLetterRequest[]>();
 
+  constructor(private readonly onChange?: () => void) {}
+
   get all(): DeadLetterRequest[] {
     return [...this.bySequence.values()].flat();
   }
@@ -31,6 +33,7 @@ export class DeadLetterRequests {
     this.bySequence = new Map();
     for (const request of requests)
       this.bySequence.set(request.sequence, [...(this.bySequence.get(request.sequence) ?? []), request]);
+    if (requests.length > 0) this.onChange?.();
   }
 
   find(service: string, message: DriverMessage): DeadLetterRequest | undefined {

@@ -1,5 +1,6 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { isSharedGroup } from '../options/shared-group.js';
+import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { queueMicrotask } from '../util/clock.js';
 import { PeriodicTask } from '../util/periodic-task.js';
 import { WarningFilter } from '../util/warning-filter.js';
@@ -36,8 +37,10 @@ export class AckWaits {
       shareBacklog(): ReadonlySet<TrackedEvent>;
     },
   ) {
-    const intervalMs = setup.options.ackWaitMs / extensionsPerAckWait;
-    this.extensions = new PeriodicTask({ clock: setup.clock, intervalMs, run: () => this.extendAll() });
+    const { options, clock } = setup;
+    const isPunctual = options.timeoutMs !== undefined;
+    const intervalMs = Math.min(options.ackWaitMs / extensionsPerAckWait, isPunctual ? maxIntervalMs : Infinity);
+    this.extensions = new PeriodicTask({ clock, intervalMs, isPunctual, run: () => this.extendAll() });
   }
 
   get lastArrivalMs(): number {
@@ -60,6 +63,12 @@ export class AckWaits {
 
   isRetired({ message }: TrackedEvent): boolean {
     return this.setup.isRetired?.(message) === true;
+  }
+
+  /** Whether it is certain that the server has not given the event to another member, and will not in the next moment. */
+  isHeld(event: TrackedEvent): boolean {
+    const { options, clock } = this.setup;
+    return event.ackWaitLeftMs(clock.nowMs()) > getConfiguredAckWaitMs(options) * margin;
   }
 
   /** Call it when a queued event starts. */
@@ -104,10 +113,10 @@ export class AckWaits {
       this.lastOfRead = event;
       return;
     }
-    const { ackWaitMs, singleActive } = this.setup.options;
+    const { ackWaitMs, reservedMs = 0, singleActive } = this.setup.options;
     const nowMs = this.setup.clock.nowMs();
     const tookMs = ackWaitMs - event.ackWaitLeftMs(nowMs);
-    if (tookMs <= ackWaitMs * nearAckWait) return;
+    if (tookMs <= reservedMs + (ackWaitMs - reservedMs) * nearAckWait) return;
     if (tookMs <= ackWaitMs || singleActive !== true) this.warnOnce(event.message, tookMs);
     // Once for all handlers that were running during the same stall.
     else if (nowMs - tookMs >= this.orderWarnedAtMs) {
@@ -136,9 +145,10 @@ export class AckWaits {
   }
 
   private getReserveMs(event: TrackedEvent, nowMs: number): number {
-    const { ackWaitMs, singleActive } = this.setup.options;
+    const { ackWaitMs, reservedMs, singleActive } = this.setup.options;
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
     if (singleActive === true) return ackWaitMs / extensionsPerAckWait;
+    if (event.tries > 0 && reservedMs !== undefined) return reservedMs;
     if (!this.isAtRisk(event, nowMs)) return 0;
     const marginMs = ackWaitMs * margin;
     const message = event.pending?.message;
@@ -178,6 +188,9 @@ export const redeliveryDelayMs = 500;
 
 /** Three extensions per ack wait tolerate the loss of two. */
 const extensionsPerAckWait = 3;
+
+/** With `timeoutMs`, the longest time between extensions. A deploy may shorten the ack wait of a running job. */
+const maxIntervalMs = 10_000;
 
 /** A handler that takes this fraction of its ack wait is reported as slow. */
 const nearAckWait = 0.8;

@@ -72,6 +72,8 @@ export interface HandlerErrorEvent extends DeliveryAttributes, Partial<RunTiming
    * logged.
    */
   readonly isRepeated?: true;
+  /** Set if the run has failed after a shutdown or `dead-letters add` aborted it, so that the event is not at fault. */
+  readonly interruptedBy?: 'shutdown' | 'operator';
 }
 
 /**
@@ -220,6 +222,8 @@ export interface DeliveryPipelineSetup {
   readonly clock: Clock;
   /** Called with a message whose ack could not be sent, since its session or subscription has ended. Never throws. */
   readonly onAckDropped?: (message: DriverMessage) => void;
+  /** Called if a handler returns after an abort, and that counts as a success. Never throws. */
+  readonly onLateReturn?: (run: Run) => void;
   /** With `sparesOutages`, called after each failure that leaves an event for redelivery. */
   readonly onFailureLeft?: () => void;
   /** Whether the server is about to give a message to another member, so that its event must not start here. */

@@ -1,6 +1,8 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
+import type { RunningEvent } from '../instances/instance-query.js';
 import type { StartAt } from '../options/subscription.js';
+import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { AckWaits } from './ack-waits.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
@@ -91,11 +93,33 @@ export class DeliveryPipeline {
     return this.table.hasFailedInFlight(count);
   }
 
-  /** Gives up on each hanging run whose event an operator wants dead-lettered, and returns their messages. */
+  /** The events that wait here for the time of their retry. */
+  delayedCount(): number {
+    return this.table.listHere().filter(({ state }) => state === 'held').length;
+  }
+
+  /** The running events that `dead-letters add` can abort. */
+  listRunningEvents(): RunningEvent[] {
+    const { service, options } = this.setup;
+    const running = this.table.listHere().filter((event) => event.state === 'running' && !event.isSettled());
+    return running.map(({ message: { subject, sequence }, source, storedMessage: stored }) => ({
+      service,
+      subject,
+      sequence,
+      canDeadLetter: options.deadLetter !== undefined,
+      ...(source.kind === 'parked' && { isParked: true }),
+      ...(source.kind === 'replayed' && { replay: { subject: stored.subject, sequence: stored.sequence } }),
+    }));
+  }
+
+  /** Call it when the requests of `dead-letters add` have changed. */
+  abortRequestedRuns(): void {
+    this.runner.abortRequestedRuns();
+  }
+
+  /** See `Runner.abandonRequestedRuns()`. */
   abandonRequestedRuns(): DriverMessage[] {
-    return this.stalls
-      .findHangingRuns()
-      .flatMap(({ run }) => (run === undefined ? [] : (this.runner.abandonIfRequested(run) ?? [])));
+    return this.runner.abandonRequestedRuns((run) => this.stalls.isHanging(run));
   }
 
   /** Where the next session starts; see the driver port. */
@@ -162,9 +186,9 @@ export class DeliveryPipeline {
     this.scheduler.stop();
   }
 
-  /** Aborts the signal of each running handler, since the transport has stopped waiting for them. */
+  /** Aborts the signal of each running handler, since a shutdown has stopped waiting for them. */
   abortRuns(reason: StanError): void {
-    for (const run of [...this.runner.running.keys()]) run.abort(reason);
+    for (const run of [...this.runner.running.keys()]) run.abort('shutdown', reason);
   }
 
   /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
@@ -201,7 +225,7 @@ export class DeliveryPipeline {
     const nowMs = this.setup.clock.nowMs();
     const delayMs = Math.max(0, (failure.notBeforeMs ?? 0) - nowMs);
     if (failure.givenUp !== undefined) this.skip(message, 'givenUp', failure.givenUp);
-    else if (leavesTimeToRun(delayMs, this.setup.options.ackWaitMs)) return delayMs;
+    else if (leavesTimeToRun(delayMs, getConfiguredAckWaitMs(this.setup.options))) return delayMs;
     else {
       // A delayed nak would have avoided this delivery, so it must not use up `maxDeliveries`.
       if (message.retryAfter !== undefined) event.discount();

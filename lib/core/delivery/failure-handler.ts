@@ -69,10 +69,10 @@ export class FailureHandler {
       return undefined;
     }
     const { message } = event;
-    if (run.isAborted) {
+    if (run.abortedBy === 'shutdown') {
       // The transport has stopped waiting, so the failure is not the event's fault.
       if (isSharedGroup(options)) message.retryAfter?.(0);
-      this.report(run, error, message.redeliveryCount + 1, toAfterFailure({ action: 'leave' }, event));
+      this.reportInterrupted(run, error, toAfterFailure({ action: 'leave' }, event));
       return undefined;
     }
     const deliveries = this.countDeliveries(event);
@@ -80,7 +80,8 @@ export class FailureHandler {
     const isUncounted = classified.kind === 'deferred' && classified.isUncounted === true;
     const failed = {
       sequence: message.sequence,
-      errors: [error, ...replaced],
+      // The error of a call that a timeout has aborted would look like an outage.
+      errors: run.abortedBy === 'timeout' ? [error] : [error, ...replaced],
       isExempt: kind === 'deferred' || kind === 'storeUnavailable',
     };
     const tally = this.outages?.assess(failed, event.failure?.tally);
@@ -162,13 +163,22 @@ export class FailureHandler {
     if (policy === 'deadLetter') await this.deadLetter(event, error, deliveries);
   }
 
-  /** Dead-letters an event at an operator's request, without running its handler. */
-  async deadLetterOnRequest(event: TrackedEvent, by: string): Promise<void> {
+  /** Reports a run that has failed because a shutdown or an operator has aborted it. */
+  reportInterrupted(run: Run, error: unknown, next: AfterFailure): void {
+    const interruptedBy = run.abortedBy === 'shutdown' ? 'shutdown' : 'operator';
+    this.report(run, error, run.event.message.redeliveryCount + 1, next, { interruptedBy });
+  }
+
+  /**
+   * Dead-letters an event at an operator's request.
+   * @param hasRun - whether the current delivery has run the handler
+   */
+  async deadLetterOnRequest(event: TrackedEvent, by: string, hasRun: boolean): Promise<void> {
     const lastError = event.stored?.record.error ?? event.failure?.lastError;
     const error = new Error(`requested by ${by}${lastError === undefined ? '' : `; last failure: ${lastError}`}`);
     // The stack would point here, not to the handler.
     Object.assign(error, { name: 'DeadLetterRequest', stack: undefined });
-    await this.deadLetter(event, error, this.countDeliveries(event) - 1);
+    await this.deadLetter(event, error, this.countDeliveries(event) - (hasRun ? 0 : 1));
   }
 
   private remember(
@@ -261,7 +271,8 @@ export class FailureHandler {
     const { tries, message } = run.event;
     const timing = run.timingAt(this.setup.clock.nowMs());
     const attributes = { ...getMessageAttributes(this.setup, message), ...timing };
-    const isRepeated = (next === 'retry' || next === 'redelivery') && this.outages?.isRepeated() === true;
+    const isRetried = (next === 'retry' || next === 'redelivery') && step?.interruptedBy === undefined;
+    const isRepeated = isRetried && this.outages?.isRepeated() === true;
     this.setup.emit({
       type: 'handlerError',
       ...attributes,
@@ -277,9 +288,9 @@ export class FailureHandler {
 
 /** What the pipeline knows about the failed delivery. */
 export interface FailureContext {
-  /** Time until the server redelivers the event. */
+  /** Time until the server redelivers the event, less the time that is reserved for `timeoutMs`. */
   readonly ackWaitLeftMs: number;
-  /** False while stopping: nothing new is started. */
+  /** False while stopping, and after an abort. */
   readonly mayRetryHere: boolean;
   /** How many events are waiting here for a retry. */
   readonly heldCount: number;
@@ -288,7 +299,7 @@ export interface FailureContext {
 /** How many deferred events wait in the process, as a multiple of `maxInFlight`. Further ones wait on the server. */
 const maxHeldWindows = 16;
 
-type DeliveryStep = Pick<HandlerErrorEvent, 'retryInMs' | 'maxDeliveries'>;
+type DeliveryStep = Pick<HandlerErrorEvent, 'retryInMs' | 'maxDeliveries' | 'interruptedBy'>;
 
 function isReplayed({ source }: TrackedEvent): boolean {
   return source.kind === 'replayed';

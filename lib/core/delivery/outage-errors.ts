@@ -1,5 +1,6 @@
 import { getCauseChain } from '../errors/cause-chain.js';
-import { ignoreRejection } from '../errors/describe.js';
+import { HandlerTimeoutError } from '../errors/delivery.js';
+import { ignoreRejection, isError } from '../errors/describe.js';
 import { tryInspect } from './classify-failure.js';
 import { errorCodes } from './error-codes.js';
 import type { ErrorCode, ErrorFields } from './error-codes.js';
@@ -14,6 +15,8 @@ export function isOutageError(error: unknown, isOutage?: (error: unknown) => unk
   if (typeof verdict === 'boolean') return verdict;
   // An async function answers too late, and its rejection must not crash the process.
   ignoreRejection(verdict);
+  // A lone job that is too slow would be retried forever.
+  if (isError(error) && error instanceof HandlerTimeoutError) return false;
   const chain = getCauseChain(error);
   const anyLink = (test: (link: ErrorFields) => boolean): boolean =>
     chain.some((link) => tryInspect(() => test(typeof link === 'string' ? { message: link } : (link as ErrorFields))));

@@ -1,6 +1,8 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
-import { isUnfinished } from '../errors/delivery.js';
+import { HandlerTimeoutError } from '../errors/delivery.js';
+import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import type { Clock } from '../util/clock.js';
 import { retainShape } from '../util/kept-shapes.js';
 import { delivered } from './sources.js';
 import type { Source } from './sources.js';
@@ -12,10 +14,18 @@ export class Run implements HandlerDelivery {
   headers: ReadonlyMap<string, string> | undefined = undefined;
   waitsFor: string | undefined = undefined;
   versionName: string | undefined = undefined;
+  isSignalRead = false;
   private thrown: readonly unknown[] = noErrors;
   private prediction: boolean | undefined = undefined;
   private finalMessage: DriverMessage | undefined = undefined;
   private controller: AbortController | undefined = undefined;
+  private latestAbort: Abort | undefined = undefined;
+  /** What has happened since the abort: the handler has acked the event, or the transport has given the run up. */
+  private outcome: 'acked' | 'abandoned' | undefined = undefined;
+  private isInHandler = false;
+  private onHandlerEnd: (() => void) | undefined = undefined;
+  /** Only with `timeoutMs`, from the first call of the handler. */
+  private limit: TimeLimit | undefined = undefined;
 
   constructor(
     readonly event: TrackedEvent,
@@ -36,12 +46,26 @@ export class Run implements HandlerDelivery {
     return (this.controller ??= new AbortController()).signal;
   }
 
-  get isAborted(): boolean {
-    return this.controller?.signal.aborted === true;
+  /** A signal aborts only once, so its reason does not show a later cause. */
+  get lastAbort(): Abort | undefined {
+    return this.latestAbort;
+  }
+
+  get abortedBy(): AbortCause | undefined {
+    return this.latestAbort?.cause;
   }
 
   get isAbandoned(): boolean {
-    return this.controller !== undefined && isUnfinished(this.controller.signal.reason);
+    return this.outcome === 'abandoned';
+  }
+
+  /** It can outlive its transaction. */
+  get isHandlerRunning(): boolean {
+    return this.isInHandler;
+  }
+
+  get timeLimit(): Readonly<Pick<TimeLimit, 'sinceMs' | 'untilMs'>> | undefined {
+    return this.limit;
   }
 
   /** The errors recorded by `failedWith()`, oldest first. */
@@ -55,7 +79,11 @@ export class Run implements HandlerDelivery {
   }
 
   ack(): void {
-    if (!this.isSettled() && !this.isAbandoned) this.event.ack(this.message);
+    if (this.latestAbort !== undefined) {
+      if (this.isAbandoned || this.hasTransaction()) return;
+      this.outcome = 'acked';
+    }
+    if (!this.isSettled()) this.event.ack(this.message);
   }
 
   /** A parked event was acked when it was parked. */
@@ -64,6 +92,8 @@ export class Run implements HandlerDelivery {
   }
 
   isLastAttempt(): boolean {
+    if (this.abortedBy === 'shutdown') return false;
+    if (this.abortedBy === 'operator') return true;
     this.prediction = this.host.predictLastAttempt(this);
     return this.prediction === true;
   }
@@ -80,19 +110,72 @@ export class Run implements HandlerDelivery {
     this.thrown = [...this.thrown, error];
   }
 
+  handlerCalled(): void {
+    this.isInHandler = true;
+    const { options, clock } = this.host;
+    const { timeoutMs } = options;
+    if (timeoutMs === undefined || this.latestAbort !== undefined || this.finalMessage !== undefined) return;
+    // A repeated transaction, or a rerun for a batch, continues the same time.
+    this.limit?.cancel();
+    const nowMs = clock.nowMs();
+    const sinceMs = this.limit?.sinceMs ?? nowMs;
+    const untilMs = sinceMs + timeoutMs;
+    const cancel = clock.after(Math.max(0, timeoutMs - (nowMs - sinceMs)), () => {
+      const { subject, sequence } = this.message;
+      this.abort('timeout', new HandlerTimeoutError(subject, sequence, timeoutMs));
+    });
+    this.limit = { sinceMs, untilMs, cancel };
+  }
+
+  handlerReturned(): void {
+    this.handlerEnded();
+    const abort = this.latestAbort;
+    if (abort === undefined || this.outcome === 'acked') return;
+    const isOnlyShutdown = abort.cause === 'shutdown' && abort.reason === this.signal.reason;
+    const isRolledBack = this.hasTransaction() && !isOnlyShutdown;
+    // Programs written before `timeoutMs` may finish their work when a shutdown aborts the signal.
+    const mayFinish = isOnlyShutdown && this.host.options.timeoutMs === undefined;
+    if (isRolledBack || this.isAbandoned || (this.isSignalRead && !mayFinish)) throw abort.reason;
+    if (this.isSignalRead || !isOnlyShutdown) this.host.reportLateReturn(this);
+  }
+
+  handlerThrew(error: unknown): unknown {
+    this.handlerEnded();
+    const abort = this.latestAbort;
+    if (abort?.cause !== 'timeout' || error === abort.reason) return error;
+    this.failedWith(error);
+    return abort.reason;
+  }
+
+  /** Resolves when the running handler has ended, or the run has. For one caller. */
+  whenHandlerEnds(): Promise<void> {
+    return new Promise((resolve) => (this.onHandlerEnd = resolve));
+  }
+
   /** `dead-letters add` applies only to an event that is unacked on the server, or to the handler of a parked one. */
   canBeAbandoned(): boolean {
-    if (this.isAborted || this.event.isSettled()) return false;
+    if (this.isAbandoned || this.abortedBy === 'shutdown' || this.event.isSettled()) return false;
     return this.source.kind !== 'parked' || this.waitsFor === undefined;
   }
 
-  abort(reason: StanError): void {
+  /** Causes follow each other only in the order of {@link AbortCause}, and the latest decides the outcome. */
+  abort(cause: AbortCause, reason: StanError, requestedBy?: string): void {
+    if (this.abortedBy === cause || this.abortedBy === 'shutdown') return;
+    this.limit?.cancel();
+    this.latestAbort = { cause, reason, requestedBy, atMs: this.host.clock.nowMs() };
     (this.controller ??= new AbortController()).abort(reason);
+  }
+
+  /** From now on, its result and its ack are ignored. */
+  abandon(): void {
+    this.outcome = 'abandoned';
   }
 
   /** From now on, redeliveries of the event do not show in this run's context. */
   end(): void {
     this.finalMessage = this.event.message;
+    this.limit?.cancel();
+    this.onHandlerEnd?.();
   }
 
   /** Undefined if its start was not recorded. The wait is measured from arrival, even for a retry. */
@@ -102,9 +185,44 @@ export class Run implements HandlerDelivery {
     // A redelivery during the run arrives after the start.
     return { waitedMs: Math.max(0, startedAtMs - event.arrivedAtMs), tookMs: nowMs - startedAtMs };
   }
+
+  private handlerEnded(): void {
+    this.isInHandler = false;
+    this.onHandlerEnd?.();
+    const { limit } = this;
+    if (limit === undefined) return;
+    limit.cancel();
+    limit.untilMs = Math.min(limit.untilMs, this.host.clock.nowMs());
+  }
+
+  private hasTransaction(): boolean {
+    const { inbox, version } = this.host.options;
+    return inbox !== undefined || version !== undefined;
+  }
+}
+
+export type AbortCause = 'timeout' | 'operator' | 'shutdown';
+
+interface Abort {
+  readonly cause: AbortCause;
+  readonly reason: StanError;
+  readonly atMs: number;
+  /** The operator's name. */
+  readonly requestedBy: string | undefined;
+}
+
+interface TimeLimit {
+  readonly sinceMs: number;
+  /** When the handler has to end, or did if that was earlier. */
+  untilMs: number;
+  readonly cancel: () => void;
 }
 
 export interface RunHost {
+  readonly options: ResolvedSubscriptionOptions;
+  readonly clock: Clock;
+  /** Called if a handler returns after an abort, and that counts as a success. */
+  reportLateReturn(run: Run): void;
   /** Returns undefined if the outcome of a failure cannot be predicted. */
   predictLastAttempt(run: Run): boolean | undefined;
   releaseLimits(run: Run): void;
@@ -122,10 +240,19 @@ export interface HandlerDelivery {
   waitsFor?: string | undefined;
   /** Set by the version gate if the run fails, for the retry record. */
   versionName?: string | undefined;
-  /** Aborts when the transport stops waiting for the run. Created on first use. */
+  /** Created on first use. */
   readonly signal: AbortSignal;
-  /** True if it was aborted because an operator has dead-lettered the event. Its result and its ack are then ignored. */
+  /** Set by the context, since the gates read the signal too. */
+  isSignalRead?: boolean;
+  readonly abortedBy?: AbortCause | undefined;
+  /** True if it was given up because an operator has dead-lettered the event. Its result and its ack are then ignored. */
   readonly isAbandoned?: boolean;
+  /** Starts `timeoutMs`. */
+  handlerCalled(): void;
+  /** Throws the reason of an abort, if the handler may have returned because of it. */
+  handlerReturned(): void;
+  /** Returns the error of the run. After a timeout that is the timeout, and the given error counts as replaced. */
+  handlerThrew(error: unknown): unknown;
   ack(): void;
   isSettled(): boolean;
   isLastAttempt(): boolean;

@@ -2,11 +2,15 @@ import { AsyncResource } from 'node:async_hooks';
 
 import type { DeadLetterRequest } from '../dead-letters/dead-letter-requests.js';
 import type { DriverMessage } from '../driver/driver.js';
-import { UnfinishedHandlerError } from '../errors/delivery.js';
+import { isUnfinished, UnfinishedHandlerError } from '../errors/delivery.js';
 import { ignoreRejection } from '../errors/describe.js';
+import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
+import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { DecodedEvent } from '../payload/codec.js';
 import { stallLimitMs } from '../reports/problems.js';
 import { realTimeOf } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 import type { AckWaits } from './ack-waits.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './delivery-event.js';
@@ -18,6 +22,8 @@ import type { TrackedEvent } from './tracked-event.js';
 
 /** Runs the events that the scheduler starts: it decodes each, calls the handler, and settles the outcome. */
 export class Runner implements RunHost {
+  readonly options: ResolvedSubscriptionOptions;
+  readonly clock: Clock;
   /** The runs that continue asynchronously, and since when in real time. Synchronous runs cannot hang. */
   private readonly watched = new Map<Run, number>();
   /** Each run gets its own child of this async context, so `enterWith()` cannot leak between events. */
@@ -30,7 +36,10 @@ export class Runner implements RunHost {
     private readonly scheduler: Scheduler,
     private readonly failureHandler: FailureHandler,
     private readonly ackWaits: AckWaits,
-  ) {}
+  ) {
+    this.options = setup.options;
+    this.clock = setup.clock;
+  }
 
   /** The asynchronous runs, each with its start in real time. */
   get running(): ReadonlyMap<Run, number> {
@@ -50,23 +59,41 @@ export class Runner implements RunHost {
     return this.context.runInAsyncScope(createContext).runInAsyncScope(work, undefined, argument);
   }
 
-  /**
-   * Gives up on a hanging run if an operator wants its event dead-lettered, and returns the requested message. The slot is
-   * free at once. The next delivery, here or to another member, dead-letters the event, so there is only one dead letter.
-   * A parked event has no next delivery, and is dead-lettered here once its transaction is rolled back.
-   */
-  abandonIfRequested(run: Run): DriverMessage | undefined {
-    const { event, message } = run;
-    const requested = event.pending?.message ?? message;
-    if (!run.canBeAbandoned() || this.findRequest(requested) === undefined) return undefined;
-    const limitMs = stallLimitMs(this.setup.options.ackWaitMs);
-    run.abort(new UnfinishedHandlerError(message.subject, message.sequence, limitMs, undefined, 'operator'));
-    if (event.source.kind !== 'parked') this.end(run);
-    return requested;
+  /** Aborts each run whose event an operator wants dead-lettered. */
+  abortRequestedRuns(): void {
+    const limitMs = stallLimitMs(getConfiguredAckWaitMs(this.options));
+    for (const run of [...this.watched.keys()]) {
+      const request = run.event.isSettled() ? undefined : this.findRequest(run.event.storedMessage);
+      if (request === undefined) continue;
+      const { subject, sequence } = run.message;
+      run.abort('operator', new UnfinishedHandlerError(subject, sequence, limitMs, undefined, 'operator'), request.by);
+    }
   }
 
-  predictLastAttempt({ event }: Run): boolean | undefined {
-    return this.failureHandler.isLastAttempt(event, this.getFailureContext(event));
+  /**
+   * Gives up on each run that has not ended three ack waits after an operator's abort, or that hangs. Returns their stored
+   * messages.
+   */
+  abandonRequestedRuns(isHanging: (run: Run) => boolean): DriverMessage[] {
+    const overdueSinceMs = this.clock.nowMs() - stallLimitMs(getConfiguredAckWaitMs(this.options));
+    const abandoned: DriverMessage[] = [];
+    for (const run of [...this.watched.keys()]) {
+      const abort = run.lastAbort;
+      if (abort?.cause !== 'operator' || !run.canBeAbandoned()) continue;
+      if (abort.atMs > overdueSinceMs && !isHanging(run)) continue;
+      abandoned.push(run.event.storedMessage);
+      run.abandon();
+      this.endOnRequest(run, this.ackWaits.isHeld(run.event));
+    }
+    return abandoned;
+  }
+
+  predictLastAttempt(run: Run): boolean | undefined {
+    return this.failureHandler.isLastAttempt(run.event, this.getFailureContext(run));
+  }
+
+  reportLateReturn(run: Run): void {
+    this.setup.onLateReturn?.(run);
   }
 
   releaseLimits({ event }: Run): void {
@@ -81,8 +108,8 @@ export class Runner implements RunHost {
   /** Hot path: not an async function, and creates no promise for a synchronous handler. */
   private readonly decode = (run: Run): void => {
     const { event } = run;
+    if (this.deadLetterIfRequested(run)) return;
     if (event.source.kind === 'delivered') {
-      if (this.deadLetterIfRequested(run)) return;
       const { redeliveryCount } = event.message;
       if (redeliveryCount === 0) this.hasRunNewEvent = true;
       else if (redeliveryCount >= crashSuspectDeliveries) this.reportRepeatedDelivery(event);
@@ -102,7 +129,7 @@ export class Runner implements RunHost {
     if (decoded instanceof DecodedEvent) run.headers = decoded.headers;
     let outcome: Promise<unknown> | undefined;
     try {
-      if (run.isAborted) throw run.signal.reason;
+      if (run.abortedBy !== undefined) throw run.signal.reason;
       outcome = this.setup.handle(decoded instanceof DecodedEvent ? decoded.data : decoded, run);
     } catch (error) {
       this.fail(run, error, false);
@@ -113,9 +140,9 @@ export class Runner implements RunHost {
   };
 
   private watch(run: Run, step: Promise<unknown>, next: (run: Run, value: unknown) => void, isDecoding: boolean): void {
-    if (!this.watched.has(run)) this.watched.set(run, realTimeOf(this.setup.clock).nowMs());
+    if (!this.watched.has(run)) this.watched.set(run, realTimeOf(this.clock).nowMs());
     step.then(
-      (value) => (run.isAbandoned ? this.endAbandoned(run) : next(run, value)),
+      (value) => (run.isAbandoned ? undefined : next(run, value)),
       (error: unknown) => this.fail(run, error, isDecoding),
     );
   }
@@ -123,13 +150,12 @@ export class Runner implements RunHost {
   private readonly succeed = (run: Run, outcome: unknown): void => {
     const { event } = run;
     const sinceMs = this.watched.size > 0 ? this.watched.get(run) : undefined;
-    if (sinceMs !== undefined) this.ackWaits.recordRun(realTimeOf(this.setup.clock).nowMs() - sinceMs);
+    if (sinceMs !== undefined) this.ackWaits.recordRun(realTimeOf(this.clock).nowMs() - sinceMs);
     if (outcome !== 'left') {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped') this.failureHandler.succeeded(event);
-      if (this.setup.options.ackMode === 'afterHandler') event.ack();
-      else if (!event.isSettled() && event.source.kind === 'delivered')
-        event.returnedWithoutAck(this.setup.clock.nowMs());
+      if (this.options.ackMode === 'afterHandler') event.ack();
+      else if (!event.isSettled() && event.source.kind === 'delivered') event.returnedWithoutAck(this.clock.nowMs());
     }
     if (outcome !== 'skipped' && this.setup.hasListeners()) this.emitHandled(run);
     this.ackWaits.check(event);
@@ -138,29 +164,65 @@ export class Runner implements RunHost {
 
   private fail(run: Run, error: unknown, isDecoding: boolean): void {
     ignoreRejection(error);
-    if (run.isAbandoned) {
-      this.endAbandoned(run);
+    if (run.isAbandoned) return;
+    if (run.isHandlerRunning && isUnfinished(error)) {
+      void this.waitForHandler(run, error).then(() => this.fail(run, error, false));
       return;
     }
-    const { event } = run;
+    const { event, lastAbort: abort } = run;
     this.watched.delete(run);
-    void this.failureHandler.failed(run, { error, isDecoding }, this.getFailureContext(event)).then((retryInMs) => {
+    if (abort?.cause === 'operator' && !event.isSettled()) {
+      const isHeld = this.ackWaits.isHeld(event);
+      this.failureHandler.reportInterrupted(run, abort.reason, isHeld ? 'deadLetter' : 'redelivery');
+      this.endOnRequest(run, isHeld);
+      return;
+    }
+    const thrown = { error: abort?.cause === 'timeout' ? abort.reason : error, isDecoding };
+    void this.failureHandler.failed(run, thrown, this.getFailureContext(run)).then((retryInMs) => {
       this.ackWaits.check(event);
       this.end(run, retryInMs);
       if (event.state === 'awaitingRedelivery' && event.failure?.givenUp === undefined) this.setup.onFailureLeft?.();
     });
   }
 
-  /** A parked event counts as hanging until it is removed: a statement of its handler may keep it locked. */
-  private endAbandoned(run: Run): void {
-    if (run.source.kind === 'parked' && !this.deadLetterIfRequested(run)) this.end(run);
+  /** An event must not run concurrently with itself, although the transaction of its handler has been rolled back. */
+  private async waitForHandler(run: Run, error: unknown): Promise<void> {
+    const { source } = run;
+    const ended = run.whenHandlerEnds();
+    run.waitsFor = undefined;
+    // The rollback has unlocked a parked event, so it is postponed instead, as in-progress acks do for the others.
+    const ackWaitMs = getConfiguredAckWaitMs(this.options);
+    const lease: PeriodicTask = new PeriodicTask({
+      clock: this.clock,
+      intervalMs: ackWaitMs / 3,
+      run: () => (run.abortedBy === 'shutdown' ? lease.stop() : source.postpone?.(error, 0, ackWaitMs, true)),
+    });
+    if (source.kind === 'parked') lease.start();
+    void lease.runNow();
+    await ended;
+    lease.stop();
+    await lease.whenIdle();
+  }
+
+  /**
+   * If the event is not held any more, another member may have it, and its next delivery writes the dead letter. A parked
+   * event counts as hanging until it is removed: a statement of its handler may keep it locked.
+   */
+  private endOnRequest(run: Run, isHeld: boolean): void {
+    const by = run.lastAbort?.requestedBy;
+    if (!isHeld || by === undefined) this.end(run);
+    else void this.failureHandler.deadLetterOnRequest(run.event, by, true).then(() => this.end(run));
   }
 
   private deadLetterIfRequested(run: Run): boolean {
-    const recorded = this.setup.options.deadLetter === undefined ? undefined : run.event.stored?.record.deadLetterBy;
-    const by = this.findRequest(run.message)?.by ?? recorded;
-    if (by !== undefined) void this.failureHandler.deadLetterOnRequest(run.event, by).then(() => this.end(run));
-    return by !== undefined;
+    const { event } = run;
+    const recorded = this.options.deadLetter === undefined ? undefined : event.stored?.record.deadLetterBy;
+    const by = this.findRequest(event.storedMessage)?.by ?? recorded;
+    if (by === undefined) return false;
+    // The request must not abort it as well.
+    this.watched.delete(run);
+    void this.failureHandler.deadLetterOnRequest(event, by, false).then(() => this.end(run));
+    return true;
   }
 
   private end(run: Run, retryInMs?: number): void {
@@ -174,11 +236,11 @@ export class Runner implements RunHost {
     const explained = Math.max(renewals, stored?.deliveries ?? 0);
     if (tries > 1 || message.redeliveryCount - explained < crashSuspectDeliveries) return;
     // Any instance may have sent the event back to the server.
-    if (this.setup.options.perKey !== undefined) return;
+    if (this.options.perKey !== undefined) return;
     // With `backoffMs`, the earlier deliveries have usually failed in another instance or before a deploy.
-    if (message.redeliveryCount <= (this.setup.options.backoffMs?.length ?? 0)) return;
+    if (message.redeliveryCount <= (this.options.backoffMs?.length ?? 0)) return;
     const hasRunHere = failure !== undefined || unackedSinceMs !== undefined;
-    if (hasRunHere || this.repeatedCount >= this.setup.options.maxInFlight) return;
+    if (hasRunHere || this.repeatedCount >= this.options.maxInFlight) return;
     this.repeatedCount += 1;
     // Waiting and handovers cause redeliveries too. After a crash, the unacked events come before new ones.
     this.setup.onRepeatedDelivery?.(message, !this.hasRunNewEvent && !this.scheduler.canQueue());
@@ -186,17 +248,17 @@ export class Runner implements RunHost {
 
   private emitHandled(run: Run): void {
     const { message, event } = run;
-    const timing = run.timingAt(this.setup.clock.nowMs());
+    const timing = run.timingAt(this.clock.nowMs());
     if (timing === undefined) return;
     const attributes = { ...getMessageAttributes(this.setup, message), isAcked: event.isSettled(), tries: event.tries };
     this.setup.emit({ type: 'handled', ...attributes, deliveries: message.redeliveryCount + 1, ...timing });
   }
 
-  private getFailureContext(event: TrackedEvent): FailureContext {
+  private getFailureContext({ event, abortedBy }: Run): FailureContext {
     return {
-      ackWaitLeftMs: event.ackWaitLeftMs(this.setup.clock.nowMs()),
+      ackWaitLeftMs: event.ackWaitLeftMs(this.clock.nowMs()) - (this.options.reservedMs ?? 0),
       // Parked events are retried from the event store, which counts each run.
-      mayRetryHere: this.scheduler.isOpen() && event.source.kind !== 'parked',
+      mayRetryHere: this.scheduler.isOpen() && event.source.kind !== 'parked' && abortedBy === undefined,
       heldCount: this.scheduler.heldCount(),
     };
   }

@@ -1,6 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { deadLetterCommand } from '../errors/shell-command.js';
 import type { FailingEvent } from '../instances/instance-query.js';
+import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { stalledForMs } from '../reports/problems.js';
 import type { Stall } from '../reports/problems.js';
 import { realTimeOf } from '../util/clock.js';
@@ -44,19 +45,8 @@ export class StallDetector {
     this.failingPeriod = { sinceMs, untilMs: nowMs + redeliveryTimeoutMs(this.setup.options.ackWaitMs) };
   }
 
-  /** The runs that have taken three ack waits, longest first. */
-  findHangingRuns(): HangingRun[] {
-    const { clock, options } = this.setup;
-    const nowMs = realTimeOf(clock).nowMs();
-    const hanging: HangingRun[] = [];
-    const check = (event: TrackedEvent, sinceMs: number, run?: Run): void => {
-      const forMs = stalledForMs({ sinceMs, ackWaitMs: options.ackWaitMs }, nowMs);
-      if (forMs !== undefined) hanging.push({ event, run, forMs });
-    };
-    for (const [run, sinceMs] of this.runner.running) check(run.event, sinceMs, run);
-    const { lanes, keys } = this.scheduler;
-    for (const { event, sinceMs } of (lanes ?? keys)?.reader.listDecoding() ?? []) check(event, sinceMs);
-    return hanging.sort((one, other) => other.forMs - one.forMs);
+  isHanging(run: Run): boolean {
+    return this.getHangingMs(run, this.runner.running.get(run) ?? Infinity) !== undefined;
   }
 
   /**
@@ -116,10 +106,33 @@ export class StallDetector {
       .sort((one, other) => one - other);
   }
 
-  /** An operator can still give up a long run that is no stall. */
+  /** Longest first. An operator can still give up a long run that is no stall. */
   private findStalledRuns(): HangingRun[] {
-    const isOwnCode = ({ run }: HangingRun): boolean => run !== undefined && run.waitsFor === undefined;
-    return this.findHangingRuns().filter((hanging) => this.setup.allowsLongRuns !== true || !isOwnCode(hanging));
+    const { allowsLongRuns = false, options } = this.setup;
+    const isUnlimited = allowsLongRuns && options.timeoutMs === undefined;
+    const hanging: HangingRun[] = [];
+    const check = (event: TrackedEvent, sinceMs: number, run?: Run): void => {
+      const forMs = this.getHangingMs(run, sinceMs);
+      if (forMs !== undefined) hanging.push({ event, run, forMs });
+    };
+    for (const [run, sinceMs] of this.runner.running)
+      if (!isUnlimited || run.waitsFor !== undefined) check(run.event, sinceMs, run);
+    const { lanes, keys } = this.scheduler;
+    for (const { event, sinceMs } of (lanes ?? keys)?.reader.listDecoding() ?? []) check(event, sinceMs);
+    return hanging.sort((one, other) => other.forMs - one.forMs);
+  }
+
+  /**
+   * How long a run has taken, if it hangs: it has taken three ack waits, and with `timeoutMs` is one ack wait overdue.
+   * @param sinceMs - its start in real time
+   */
+  private getHangingMs(run: Run | undefined, sinceMs: number): number | undefined {
+    const { clock, options } = this.setup;
+    const ackWaitMs = getConfiguredAckWaitMs(options);
+    const limit = run?.timeLimit;
+    if (limit === undefined) return stalledForMs({ sinceMs, ackWaitMs }, realTimeOf(clock).nowMs());
+    const nowMs = clock.nowMs();
+    return nowMs < limit.untilMs + ackWaitMs ? undefined : stalledForMs({ sinceMs: limit.sinceMs, ackWaitMs }, nowMs);
   }
 
   private findHangingStall(): HandlerStall | undefined {
@@ -128,8 +141,8 @@ export class StallDetector {
     const { message, pending, failure } = longest.event;
     const waitsFor = longest.run === undefined ? 'its deserializer or contract' : longest.run.waitsFor;
     const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
-    const fix =
-      waitsFor === undefined ? 'give its calls a timeout, or raise ackWaitMs if it needs that long' : undefined;
+    const advice = `${this.setup.options.timeoutMs === undefined ? 'set timeoutMs, and ' : ''}pass context.signal to its calls`;
+    const fix = waitsFor === undefined ? advice : undefined;
     const skip = longest.run?.canBeAbandoned() === true ? this.getSkipCommand(pending?.message ?? message) : undefined;
     return this.toStall('hanging', message, longest.forMs, {
       cause: `${more} ${waitsFor === undefined ? 'has not returned from the handler' : `is waiting for ${waitsFor}`}`,

@@ -68,6 +68,11 @@ export class TrackedEvent implements PendingMessage {
     return this.from.kind === 'delivered' ? this : this.from.carrier;
   }
 
+  /** The message that an operator's request names. For a replayed event, that is its dead letter on the replay subject. */
+  get storedMessage(): DriverMessage {
+    return this.from.carrier?.message ?? this.latest;
+  }
+
   /** How often the handler was started in this delivery. */
   get tries(): number {
     return this.runCount;

@@ -137,9 +137,31 @@ export class NoTransactionError extends StanError {
 }
 
 /**
+ * A run has taken longer than its `timeoutMs`. This is the reason of `context.signal`, and the error of the failed run.
+ * @publicApi
+ */
+export class HandlerTimeoutError extends StanError {
+  readonly code = 'STAN_HANDLER_TIMEOUT';
+  override readonly retryable = true;
+
+  constructor(
+    readonly subject: string,
+    readonly sequence: number,
+    readonly timeoutMs: number,
+    options?: ErrorOptions,
+  ) {
+    super(
+      `the handler of "${subject}" did not finish event ${sequence} within ${timeoutMs} ms; ` +
+        'find what it waits for, or raise timeoutMs if it needs longer',
+      options,
+    );
+  }
+}
+
+/**
  * An interceptor returned early, and the handler method kept running for another ack wait. The transaction was rolled
  * back, and the event is retried. `cause` is the interceptor's error, if any. It is also the reason of `context.signal`
- * when an operator has dead-lettered a running event.
+ * when an operator has dead-lettered a running event, and what a store gets if a handler in a transaction times out.
  * @publicApi
  */
 export class UnfinishedHandlerError extends StanError {
@@ -152,15 +174,17 @@ export class UnfinishedHandlerError extends StanError {
     /** How long the transport waited for the method. Unit: milliseconds. */
     readonly waitedMs: number,
     options?: ErrorOptions,
-    givenUpBy: 'interceptor' | 'operator' = 'interceptor',
+    givenUpBy: 'interceptor' | 'operator' | 'timeout' = 'interceptor',
   ) {
-    super(
-      givenUpBy === 'operator'
-        ? `an operator has dead-lettered event ${sequence} of "${subject}" while its handler was running`
-        : `the handler of "${subject}" is still running event ${sequence}, ${waitedMs} ms after an interceptor ` +
-            `returned${describeCause(options)}; its transaction was rolled back: give the handler's own calls a timeout`,
-      options,
-    );
+    const isRunning = `the handler of "${subject}" is still running event ${sequence}`;
+    const messages = {
+      operator: `an operator has dead-lettered event ${sequence} of "${subject}" while its handler was running`,
+      timeout: `${isRunning} after its timeout of ${waitedMs} ms, so its transaction was rolled back`,
+      interceptor:
+        `${isRunning}, ${waitedMs} ms after an interceptor returned${describeCause(options)}; ` +
+        "its transaction was rolled back: give the handler's own calls a timeout",
+    };
+    super(messages[givenUpBy], options);
   }
 }
 

@@ -1,4 +1,4 @@
-import { isUnfinished, withRunningHandler } from '../errors/delivery.js';
+import { HandlerTimeoutError, isUnfinished, UnfinishedHandlerError, withRunningHandler } from '../errors/delivery.js';
 import { describeValue } from '../errors/describe.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import { ConnectionLimit } from '../limits/connection-limit.js';
@@ -80,7 +80,8 @@ export class Gates {
         return outcome;
       } catch (error) {
         if (!isStoreUnavailable(error)) {
-          if (isFirst && source.kind === 'delivered' && !delivery.signal.aborted) void runs?.firstFailed(message);
+          const isCounted = delivery.abortedBy === undefined || delivery.abortedBy === 'timeout';
+          if (isFirst && source.kind === 'delivered' && isCounted) void runs?.firstFailed(message);
           throw error;
         }
         this.recordOutage(error.message, handler);
@@ -118,6 +119,8 @@ export class Gates {
   private withWaitTracking(handler: GatedHandler): GatedHandler {
     const run: GatedHandler['run'] = async (data, delivery, transaction) => {
       const { signal } = delivery;
+      // No handler is running, so the store need not wait for one.
+      if (isUnfinished(signal.reason)) throw withRunningHandler(signal.reason, Promise.resolve());
       signal.throwIfAborted();
       delivery.waitsFor = undefined;
       this.connections.serve();
@@ -128,7 +131,8 @@ export class Gates {
           running.then(resolve, reject);
           // For this error `runTransaction()` rolls back at once, and the handler's later writes fail.
           onAbort = () => {
-            if (isUnfinished(signal.reason)) reject(withRunningHandler(signal.reason, running));
+            const error = toRollbackError(signal.reason);
+            if (isUnfinished(error)) reject(withRunningHandler(error, running));
           };
           signal.addEventListener('abort', onAbort);
         });
@@ -155,6 +159,12 @@ export class Gates {
 const waitBeforeHandler =
   'the event store: a free connection, or a lock of a handler that hangs, which idle_in_transaction_session_timeout of ' +
   'Postgres releases';
+
+/** A shutdown does not roll back, since its handler may still finish. */
+function toRollbackError(reason: unknown): unknown {
+  if (!(reason instanceof HandlerTimeoutError)) return reason;
+  return new UnfinishedHandlerError(reason.subject, reason.sequence, reason.timeoutMs, { cause: reason }, 'timeout');
+}
 
 function toOutageProblem(reason: string): Problem {
   return { kind: 'store', cause: `events are redelivered until the event store works: ${reason}` };

@@ -40,6 +40,15 @@ export interface FailingEvent {
   readonly hasRecord?: true;
 }
 
+/** An event whose handler is running. It is reported only to a query that names it, and not before 0.4.0. */
+export interface RunningEvent extends Pick<
+  FailingEvent,
+  'service' | 'subject' | 'sequence' | 'canDeadLetter' | 'isParked'
+> {
+  /** For a replayed event, its dead letter on the replay subject. */
+  readonly replay?: { readonly subject: string; readonly sequence: number };
+}
+
 /** A running instance. Older releases do not report it. */
 export interface RunningInstance {
   /** The services of its handlers, paused ones included. */
@@ -73,6 +82,8 @@ export interface ReportedHandler {
   readonly isOverflowing?: boolean;
   readonly running: number;
   readonly waiting: number;
+  /** Those that wait in the process for the time of a retry. Releases before 0.4.0 omit it. */
+  readonly delayed?: number;
   readonly failing: number;
   /** The lowest sequences among the unacked events that it accounts for; see `StallDetector.listHeld()`. */
   readonly held?: readonly number[];
@@ -107,6 +118,7 @@ export function serveFailingEvents(
   cluster: string,
   describe: () => RunningInstance | undefined,
   list: () => readonly (readonly FailingEvent[])[],
+  listRunning: () => readonly RunningEvent[] = () => [],
 ): (presence: Presence) => void {
   const send = driver.openDiscovery(discoverySubject, (data) => {
     const { failingQuery: id, cluster: queried, filter, stalls, all } = parseObject(data);
@@ -121,11 +133,14 @@ export function serveFailingEvents(
         .sort((one, other) => urgency(other) - urgency(one) || one.sequence - other.sequence)
         .slice(0, maxReportedPerHandler),
     );
+    const isNamed = toFilterPredicate(filter);
+    let running = isNamed === undefined ? [] : listRunning().filter(isNamed);
     // The server disconnects a client that exceeds its maximum payload.
     const maxBytes = driver.maxDataBytes(discoverySubject, 0) ?? 0;
-    const encode = (): Buffer => Buffer.from(JSON.stringify({ failingReply: id, events, instance }));
+    const encode = (): Buffer => Buffer.from(JSON.stringify({ failingReply: id, events, instance, running }));
     if (encode().length > maxBytes)
       instance = { ...instance, handlers: undefined, problems: instance.problems?.slice(0, 1) };
+    while (running.length > 0 && encode().length > maxBytes) running = running.slice(0, Math.floor(running.length / 2));
     while (events.length > 0 && encode().length > maxBytes) events = events.slice(0, Math.floor(events.length / 2));
     const reply = encode();
     if (reply.length <= maxBytes && (events.length > 0 || stalls === true)) send(reply);
@@ -154,13 +169,15 @@ export async function queryInstances(
   driver: DiscoveryDriver,
   cluster: string,
   filter?: EventFilter,
-): Promise<{ events: FailingEvent[]; instances: readonly RunningInstance[] }> {
+): Promise<{ events: FailingEvent[]; instances: readonly RunningInstance[]; running: readonly RunningEvent[] }> {
   const id = randomUUID();
   const found = new Map<string, FailingEvent>();
   const instances: RunningInstance[] = [];
+  const running: RunningEvent[] = [];
   const send = driver.openDiscovery(discoverySubject, (data) => {
-    const { failingReply, events, instance } = parseObject(data);
+    const { failingReply, events, instance, running: reported } = parseObject(data);
     if (failingReply !== id || !Array.isArray(events)) return;
+    if (Array.isArray(reported)) for (const event of reported.filter(isRunningEvent)) running.push(event);
     if (isRunningInstance(instance))
       instances.push({ ...instance, problems: instance.problems?.flatMap((problem) => decodeProblem(problem) ?? []) });
     for (const event of events.filter(isFailingEvent)) {
@@ -172,7 +189,7 @@ export async function queryInstances(
   });
   send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter, stalls: true, all: true })));
   await new Promise<void>((resolve) => void systemClock.startTimer(replyTimeoutMs, resolve));
-  return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances };
+  return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances, running };
 }
 
 const replyTimeoutMs = 1_000;
@@ -187,10 +204,17 @@ function urgency({ state, isStalled, forMs }: FailingEvent): number {
 
 /** @param wantsStalls - false for the commands of older releases, which describe each event as past `maxDeliveries` */
 function toPredicate(filter: unknown, wantsStalls: boolean): (event: FailingEvent) => boolean {
-  const { subject, sequences } = (filter ?? {}) as Record<string, unknown>;
-  if (!Array.isArray(sequences))
-    return ({ deliveries, maxDeliveries = Infinity, isStalled, forMs = 0 }) =>
-      deliveries >= maxDeliveries || (wantsStalls && (isStalled === true || forMs >= longFailureMs));
+  return (
+    toFilterPredicate(filter) ??
+    (({ deliveries, maxDeliveries = Infinity, isStalled, forMs = 0 }) =>
+      deliveries >= maxDeliveries || (wantsStalls && (isStalled === true || forMs >= longFailureMs)))
+  );
+}
+
+/** Returns undefined if the value is no {@link EventFilter}. */
+function toFilterPredicate(filter: unknown): ((event: RunningEvent) => boolean) | undefined {
+  const { subject, sequences } = toFields(filter);
+  if (!Array.isArray(sequences)) return undefined;
   const wanted = new Set<unknown>(sequences);
   return (event) => event.subject === subject && wanted.has(event.sequence);
 }
@@ -219,6 +243,12 @@ function isRunningInstance(value: unknown): value is RunningInstance {
   if (!Array.isArray(handlers) || !handlers.map(toFields).every(isHandler)) return false;
   if (!Array.isArray(problems)) return false;
   return Array.isArray(services) && hasTypes([control, clientId, runId, ...(services as unknown[])], []);
+}
+
+function isRunningEvent(value: unknown): value is RunningEvent {
+  const { service, subject, sequence, replay = value } = toFields(value);
+  const stored = toFields(replay);
+  return hasTypes([service, subject, stored['subject']], [sequence, stored['sequence']]);
 }
 
 function isFailingEvent(value: unknown): value is FailingEvent {

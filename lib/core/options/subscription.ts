@@ -118,6 +118,9 @@ export const startAtExpected =
 
 const rateLimitExpected = '{ perSecond }, the name of a limiter in rateLimiters, or false';
 
+/** A week. On STAN it is part of the ack wait, and timers wait for a multiple of that. */
+const maxTimeoutMs = 7 * 24 * 3_600_000;
+
 const maxBackoffSteps = 100;
 const maxBackoffMs = 30 * 24 * 3_600_000;
 const backoffExpected = `1 to ${maxBackoffSteps} delays in whole milliseconds from 1000 to ${maxBackoffMs}, or false`;
@@ -167,7 +170,17 @@ export class StanSubscriptionOptions {
   @ExpectOneOf(ackModes)
   readonly ackMode?: AckMode = 'afterHandler';
   /**
-   * How long the server waits for an ack before it redelivers the event. Keep it above your slowest handler.
+   * How long one run of the handler may take. Then `context.signal` aborts with a `HandlerTimeoutError`, and the run
+   * fails. Until then its event is not redelivered: JetStream gets in-progress acks, and on STAN this time is added to the
+   * ack wait.
+   * Unit: milliseconds, from 1 to a week.
+   * @defaultValue false
+   */
+  @Expect(`whole milliseconds from 1 to ${maxTimeoutMs}, or false`, isTimeoutOrFalse)
+  readonly timeoutMs?: number | false = false;
+  /**
+   * How long the server waits for an ack before it redelivers the event. For a handler that may take longer, set
+   * `timeoutMs`.
    * Unit: milliseconds, in whole seconds.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (setAckWaitInSecs); nats-streaming-server 0.25.6 ErrInvalidAckWait.
    * @defaultValue 30000
@@ -306,7 +319,10 @@ export type ResolvedSubscriptionOptions = Resolved<
     sparesOutages: true | undefined;
     singleActive: true | undefined;
   }
->;
+> & {
+  /** The part of `ackWaitMs` that was added for `timeoutMs`; see `reserveTimeout()`. */
+  readonly reservedMs?: number;
+};
 
 /**
  * Whether a durable name can be combined with a queue group.
@@ -329,6 +345,10 @@ function isBackoffOrFalse(value: unknown): boolean {
   const isDelay = (ms: unknown): boolean => Number.isInteger(ms) && Number(ms) >= 1_000 && Number(ms) <= maxBackoffMs;
   // `every()` alone would skip the holes of a sparse array.
   return value.length >= 1 && value.length <= maxBackoffSteps && Array.from(value).every(isDelay);
+}
+
+function isTimeoutOrFalse(value: unknown): boolean {
+  return value === false || (Number.isInteger(value) && (value as number) >= 1 && (value as number) <= maxTimeoutMs);
 }
 
 function isCountOrFalse(value: unknown): boolean {

@@ -42,6 +42,9 @@ export abstract class StanEventStore<Tx = unknown> {
   /** The database's time limit for a transaction, if it has one. */
   transactionLimit?(): Promise<TransactionLimit | undefined>;
 
+  /** The time limit that the database library puts on a transaction, if it has one. */
+  getLibraryLimit?(): TransactionLimit | undefined;
+
   /**
    * Runs `work` in one READ COMMITTED transaction. Rejects with the error of `work`, and also whenever the transaction
    * did not commit, as when `work` swallowed a failed statement or rolled back. Once `work` has failed, nothing that is

@@ -5,7 +5,7 @@ import type { Clock, ClockTimer } from './clock.js';
  * end the task.
  */
 export class PeriodicTask {
-  private timer: ClockTimer | undefined;
+  private timer: Pick<ClockTimer, 'cancel'> | undefined;
   private started = false;
   private current: { readonly sinceMs: number; readonly done: Promise<void> } | undefined;
 
@@ -48,10 +48,15 @@ export class PeriodicTask {
 
   private schedule(): void {
     if (!this.isStarted || this.timer !== undefined || this.current !== undefined) return;
-    const { clock, intervalMs, keepsProcessAlive = false } = this.options;
-    // Not `after()`: the virtual clock of a test stops for each of those timers.
-    this.timer = clock.startTimer(typeof intervalMs === 'number' ? intervalMs : intervalMs(), () => this.run());
-    if (!keepsProcessAlive) this.timer.unref();
+    const { clock, intervalMs, keepsProcessAlive = false, isPunctual = false } = this.options;
+    const ms = typeof intervalMs === 'number' ? intervalMs : intervalMs();
+    if (isPunctual) {
+      this.timer = { cancel: clock.after(ms, () => this.run()) };
+      return;
+    }
+    const timer = clock.startTimer(ms, () => this.run());
+    if (!keepsProcessAlive) timer.unref();
+    this.timer = timer;
   }
 
   private run(): void {
@@ -92,4 +97,9 @@ interface PeriodicTaskOptions {
   readonly signal?: AbortSignal;
   /** @defaultValue false */
   readonly keepsProcessAlive?: boolean;
+  /**
+   * Makes the virtual clock of a test stop for each run, where it would skip a poll. It also keeps the process alive.
+   * @defaultValue false
+   */
+  readonly isPunctual?: boolean;
 }

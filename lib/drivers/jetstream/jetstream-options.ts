@@ -158,7 +158,8 @@ export class JetStreamOptions {
   readonly domain?: string | undefined = undefined;
   /**
    * Sends in-progress acks while an event waits for its handler or is being handled, so that it is not redelivered.
-   * Without it, the ack wait is a hard limit, as on STAN. With it, a handler that never ends keeps its event forever.
+   * Without it, the ack wait is a hard limit, as on STAN. With it, a handler that never ends keeps its event forever,
+   * so prefer the handler option `timeoutMs`.
    * Source: nats-server 2.15.2 server/consumer.go (AckProgress).
    * @defaultValue false
    */

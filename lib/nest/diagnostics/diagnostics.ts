@@ -164,21 +164,26 @@ const unpatchedNest: Problem = {
 };
 
 /**
- * Returns a startup warning if a handler's ack wait exceeds the database's transaction limit. Never rejects: an
- * unreachable database is reported once events arrive.
+ * Returns a startup warning if a handler's `timeoutMs`, or else its ack wait, exceeds the limit for a transaction. Never
+ * rejects: an unreachable database is reported once events arrive.
  */
 export async function checkTransactionLimit(
   store: StanEventStore,
   handlers: readonly Pick<GatedHandler, 'name' | 'options'>[],
 ): Promise<string | undefined> {
-  const limit = await Promise.resolve(store.transactionLimit?.()).catch(() => undefined);
-  if (limit === undefined) return undefined;
-  const slow = handlers.filter(({ options }) => options.ackWaitMs > limit.ms);
-  const [first] = slow;
-  if (first === undefined) return undefined;
+  const ofDatabase = await Promise.resolve(store.transactionLimit?.()).catch(() => undefined);
+  const slow = handlers.flatMap(({ name, options: { timeoutMs, ackWaitMs } }) => {
+    // Prisma's default is below the default ack wait, which says nothing about how long a handler takes.
+    const ofLibrary = timeoutMs === undefined ? undefined : store.getLibraryLimit?.();
+    const ms = timeoutMs ?? ackWaitMs;
+    const limit = [ofLibrary, ofDatabase].find((one) => one !== undefined && ms > one.ms);
+    return limit === undefined ? [] : { name, ms, option: timeoutMs === undefined ? 'ackWaitMs' : 'timeoutMs', limit };
+  });
+  if (slow[0] === undefined) return undefined;
+  const { name, ms, option, limit } = slow[0];
   const others = slow.length === 1 ? '' : ` and ${slow.length - 1} more`;
   return (
-    `${first.name}${others} may run for ${first.options.ackWaitMs / 1_000} s (ackWaitMs), but the database ends a transaction after ` +
+    `${name}${others} may run for ${ms / 1_000} s (${option}), but the database ends a transaction after ` +
     `${limit.value} (${limit.setting}): a handler that takes longer fails each time`
   );
 }

@@ -100,6 +100,7 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
     case 'handled':
       return undefined;
     case 'handlerError':
+      if (event.interruptedBy !== undefined) return interruptedLine(event, prefix);
       return shouldLogFailure(event) ? failureLine(event, prefix) : undefined;
     case 'undecodable': {
       const text = `${event.handler}: ${(event.error as Error).message} (policy: ${event.policy})`;
@@ -114,7 +115,7 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
     case 'ackWaitNear': {
       if (event.orderAtRisk === true) return { level: 'warn', text: `${prefix} ${orderAtRisk(event)}` };
       const took = `took ${event.tookMs} ms of an ack wait of ${event.ackWaitMs} ms`;
-      const advice = 'after that the server redelivers: raise ackWaitMs or make the handler faster';
+      const advice = 'after that the server redelivers: set timeoutMs for a long job, or make the handler faster';
       return { level: 'warn', text: `${prefix} ${took}; ${advice}` };
     }
     case 'deliverySkipped':
@@ -141,6 +142,11 @@ function skippedLine(
   if (!isPowerOfTwo(deliveries)) return undefined;
   const stays = 'is not retried by this process and stays pending on the server';
   return { level: 'warn', text: `${prefix} ${stays} (delivery ${deliveries}): ${errorText(error)}` };
+}
+
+function interruptedLine({ interruptedBy, next, error }: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
+  const cause = interruptedBy === 'shutdown' ? 'by the shutdown' : "at an operator's request";
+  return { level: 'warn', text: `${prefix} was aborted ${cause} (${afterText[next]}): ${errorText(error)}` };
 }
 
 /** A `RetryLaterException` is not a failure, so it is logged as a warning without a stack. */

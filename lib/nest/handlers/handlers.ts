@@ -18,6 +18,7 @@ import type { ResolvedServerOptions } from '../../core/options/server-and-client
 import { serviceDefaults } from '../../core/options/service.js';
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
+import { reserveTimeout } from '../../core/options/timeout.js';
 import { DecodedEvent, decodeJsonMessage, jsonCodec } from '../../core/payload/codec.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import type { ContractRules } from '../../core/payload/contract-rules.js';
@@ -150,11 +151,9 @@ function toSubscribable(
     server,
     mayKeepPodDurable,
   );
-  const options = resolveSubscriptionOptions(
-    handler.options,
-    defaults,
-    createOptionLocation('handler', name, stanOptionNames),
-  );
+  const location = createOptionLocation('handler', name, stanOptionNames);
+  const resolved = resolveSubscriptionOptions(handler.options, defaults, location);
+  const options = server.connection.driver === undefined ? reserveTimeout(resolved) : resolved;
   if (cron !== undefined) assertSchedulable(subject, cron, options, name);
   assertKnownLimiter(options, server, name);
   const { hasPatterns } = server.connection.driver ?? {};

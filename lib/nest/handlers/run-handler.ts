@@ -32,8 +32,8 @@ export class HandlerRunner {
   ): Promise<void> | undefined {
     const context = new StanContext(delivery, transaction, batchScope);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
-    if (!observer.isOn()) return this.runToEnd(handler, data, context);
-    const run = (): Promise<void> => this.runToEnd(handler, data, context) ?? Promise.resolve();
+    if (!observer.isOn()) return this.runToEnd(handler, data, context, delivery);
+    const run = (): Promise<void> => this.runToEnd(handler, data, context, delivery) ?? Promise.resolve();
     return observer.observe(sequence, this.toAttributes(handler, delivery, context), run);
   }
 
@@ -43,23 +43,37 @@ export class HandlerRunner {
     const { scope, delivery } = previous;
     const context = new StanContext(delivery, undefined, scope);
     context.batchRun = new BatchRun(scope, delivery, context, previous);
-    await this.runToEnd(handler, decoded instanceof DecodedEvent ? decoded.data : decoded, context);
+    await this.runToEnd(handler, decoded instanceof DecodedEvent ? decoded.data : decoded, context, delivery);
   }
 
-  /** Includes any reruns that the handler's batches ask for. */
-  private runToEnd(handler: SubscribableHandler, data: unknown, context: StanContext): Promise<void> | undefined {
+  /**
+   * Includes any reruns that the handler's batches ask for. An abort is applied here, inside the transaction of a gate, which
+   * would otherwise commit half a job.
+   */
+  private runToEnd(
+    handler: SubscribableHandler,
+    data: unknown,
+    context: StanContext,
+    delivery: HandlerDelivery,
+  ): Promise<void> | undefined {
+    delivery.handlerCalled();
     const outcome = this.runWithHooks(handler, data, context);
-    if (outcome === undefined) return undefined;
+    if (outcome === undefined) {
+      delivery.handlerReturned();
+      return undefined;
+    }
     context.isAwaited = true;
     return outcome.then(
       () => {
         context.isAwaited = false;
-        return context.batchRun?.ended(false);
+        const rerun = context.batchRun?.ended(false);
+        if (rerun === undefined) delivery.handlerReturned();
+        return rerun;
       },
       (error: unknown) => {
         context.isAwaited = false;
         const rerun = context.batchRun?.ended(true);
-        if (rerun === undefined) throw error;
+        if (rerun === undefined) throw delivery.handlerThrew(error);
         return rerun;
       },
     );
@@ -109,7 +123,7 @@ export interface ObservedHandler {
 
 /** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */
 function callHandler(
-  { callback, options: { ackWaitMs } }: SubscribableHandler,
+  { callback, options: { ackWaitMs, timeoutMs } }: SubscribableHandler,
   data: unknown,
   context: StanContext,
 ): Promise<void> | undefined {
@@ -120,10 +134,12 @@ function callHandler(
       return isThenable(result) ? Promise.resolve(result).then(untilComplete) : untilComplete(result);
     }
     const returned: unknown = callback(data, context);
+    // With `timeoutMs`, a method that outlives its interceptor is aborted and awaited like any other.
+    const limitMs = timeoutMs === undefined ? ackWaitMs : undefined;
     // `then()` of a Promise subclass may return anything; `Promise.resolve()` normalizes that.
     return Promise.resolve(returned).then(
-      (result) => untilMethodEnds(context, ackWaitMs, untilComplete(result)),
-      (error: unknown) => failOnceMethodEnds(context, ackWaitMs, error),
+      (result) => untilMethodEnds(context, limitMs, untilComplete(result)),
+      (error: unknown) => failOnceMethodEnds(context, limitMs, error),
     );
   } catch (error) {
     // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what the handler throws is handed on as it is

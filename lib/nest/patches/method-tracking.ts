@@ -45,12 +45,12 @@ function trackPromises(): void {
 
 /**
  * Settles like `outcome`, but not before the method has ended: it cannot be cancelled, and an event must not run
- * concurrently with itself. The wait ends after `limitMs`. In a transaction the run then fails, so that the method's
+ * concurrently with itself. The wait ends after `limitMs`, if set. In a transaction the run then fails, so that the method's
  * later writes are not committed.
  */
 export function untilMethodEnds(
   context: RunContext,
-  limitMs: number,
+  limitMs: number | undefined,
   outcome: Promise<void> | undefined,
 ): Promise<void> | undefined {
   if (outcome === undefined) return waitForMethod(context, limitMs);
@@ -61,14 +61,18 @@ export function untilMethodEnds(
 }
 
 /** Rejects with the error once the method has ended; see {@link untilMethodEnds}. */
-export async function failOnceMethodEnds(context: RunContext, limitMs: number, error: unknown): Promise<never> {
+export async function failOnceMethodEnds(
+  context: RunContext,
+  limitMs: number | undefined,
+  error: unknown,
+): Promise<never> {
   await waitForMethod(context, limitMs, error);
   throw error;
 }
 
-function waitForMethod(context: RunContext, limitMs: number, cause?: unknown): Promise<void> | undefined {
+function waitForMethod(context: RunContext, limitMs: number | undefined, cause?: unknown): Promise<void> | undefined {
   const ended = context[callsKey]?.whenEnded();
-  if (ended === undefined) return undefined;
+  if (ended === undefined || limitMs === undefined) return ended;
   return isDoneWithin(limitMs, ended).then((hasEnded) => {
     const isInTransaction = context.getArgByIndex(1) !== undefined;
     if (hasEnded || !isInTransaction) return;

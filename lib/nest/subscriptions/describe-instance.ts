@@ -26,7 +26,7 @@ export function describeInstance(
       const { isReceiving, pipeline } = subscription;
       const held = pipeline.stalls.listHeld().slice(0, maxReportedPerHandler);
       const state = { isReceiving, isPaused: isPaused(subscription), isOverflowing: pipeline.isOverflowing() };
-      return { service, subject, handler, ...state, running, waiting, failing, held };
+      return { service, subject, handler, ...state, running, waiting, delayed: pipeline.delayedCount(), failing, held };
     }),
     // A pause is no fault, and has a rule of its own.
     problems: problems.filter(({ kind }) => kind !== 'paused').slice(0, maxProblems),

@@ -22,6 +22,7 @@ import { BatchScopes } from '../handlers/batch-scopes.js';
 import { exceptionClassifier } from '../handlers/exceptions.js';
 import { createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
+import { createLateReturnWarning } from '../handlers/late-return.js';
 import type { ReplayInbox } from '../handlers/replay-inbox.js';
 import type { Replay } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
@@ -33,7 +34,9 @@ import { WaitingStreams } from './waiting-streams.js';
 
 /** Builds the subscriptions of a server's handlers and replay inboxes, and owns what their pipelines share. */
 export class HandlerFactory {
-  readonly deadLetterRequests = new DeadLetterRequests();
+  readonly deadLetterRequests = new DeadLetterRequests(() => {
+    for (const { pipeline } of this.handlers.values()) pipeline.abortRequestedRuns();
+  });
   readonly waiting: WaitingStreams;
   /** Set once a handler or one of its batches needs the event store. */
   gates: Gates | undefined;
@@ -96,6 +99,7 @@ export class HandlerFactory {
         ...this.waiting.createSetup(handler),
         limits: limits.length === 0 ? undefined : limits,
         allowsLongRuns,
+        onLateReturn: createLateReturnWarning(handler, (text) => this.context.events.log.warn(text)),
         extendsAckWait: allowsLongRuns || mustKeepEvents(handler),
         decode: createDecode(handler, decoder),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
@@ -304,7 +308,7 @@ export class HandlerFactory {
 
 /** A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. */
 function mustKeepEvents({ cron, options }: SubscribableHandler): boolean {
-  return cron !== undefined || options.backoffMs !== undefined || options.singleActive === true;
+  return (cron ?? options.timeoutMs ?? options.backoffMs ?? options.singleActive) !== undefined;
 }
 
 /** Acks are dropped in batches, so not each one is logged. */

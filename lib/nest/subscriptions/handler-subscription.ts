@@ -6,6 +6,7 @@ import type { FailingEvent } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { isSharedGroup } from '../../core/options/shared-group.js';
 import type { ResolvedSubscriptionOptions } from '../../core/options/subscription.js';
+import { getConfiguredAckWaitMs } from '../../core/options/timeout.js';
 import { describeProblem, toStallProblem } from '../../core/reports/problems.js';
 import type { Problem, ProblemScope } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
@@ -200,7 +201,7 @@ export class HandlerSubscription {
     let release: () => void = () => undefined;
     const draining = { released: new Promise<void>((resolve) => (release = resolve)), release };
     this.draining = draining;
-    const limitMs = Math.max(this.subscribed.options.ackWaitMs, this.context.options.drainTimeoutMs);
+    const limitMs = Math.max(getConfiguredAckWaitMs(this.subscribed.options), this.context.options.drainTimeoutMs);
     const timer = systemClock.startTimer(limitMs, release);
     timer.unref();
     void this.pipeline.whenIdle().then(() => {

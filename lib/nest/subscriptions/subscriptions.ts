@@ -15,6 +15,7 @@ import type { HandlerState } from '../../core/observe/service-state.js';
 import { parseSetting } from '../../core/options/parse-settings.js';
 import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { covers } from '../../core/options/subject-patterns.js';
+import { getConfiguredAckWaitMs } from '../../core/options/timeout.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
 import { ProblemRegistry } from '../../core/reports/problems.js';
@@ -141,6 +142,7 @@ export class Subscriptions {
         uptimeMs: Math.round(systemClock.nowMs() - startedAtMs),
       }),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
+      () => [...this.handlers.values()].flatMap(({ pipeline }) => pipeline.listRunningEvents()),
     );
     announce({ ...presence, isStopping: this.isDraining() });
     this.announceStop = () => announce({ ...presence, isStopping: true });
@@ -272,11 +274,14 @@ export class Subscriptions {
     }
   }
 
-  /** Health computes stalls when it is asked; these checks log them, and act on `dead-letters add`. */
+  /** Health computes stalls when it is asked; these checks log them, and give up runs that ignore `dead-letters add`. */
   private startStallChecks(handlers: readonly SubscribableHandler[]): void {
     this.stallChecks = new PeriodicTask({
       clock: this.context.clock,
-      intervalMs: handlers.reduce((ms, { options }) => Math.min(ms, options.ackWaitMs), maxStallCheckIntervalMs),
+      intervalMs: handlers.reduce(
+        (ms, { options }) => Math.min(ms, getConfiguredAckWaitMs(options)),
+        maxStallCheckIntervalMs,
+      ),
       run: () => {
         for (const subscription of this.handlers.values()) subscription.checkStalls();
       },

@@ -128,6 +128,10 @@ export class PostgresEventStore<Tx = unknown> extends StanEventStore<Tx> {
     return shortest;
   }
 
+  override getLibraryLimit(): TransactionLimit | undefined {
+    return this.sql.getLibraryLimit();
+  }
+
   override recordInbox(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
     return this.inbox.record(tx, consumer, messageId, now);
   }

@@ -1,6 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 
 import { EarlyCommitError, isTransactionError } from '../../core/errors/stores-and-tools.js';
+import type { TransactionLimit } from '../../core/store/event-store.js';
 import { runTransaction } from '../../core/store/run-transaction.js';
 import { pollTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
@@ -28,6 +29,10 @@ export class StoreSql<Tx> implements StanSql<Tx> {
   ) {
     this.schema = quoted(schemaName);
     this.background = new BackgroundSql(adapter);
+  }
+
+  getLibraryLimit(): TransactionLimit | undefined {
+    return this.adapter.limit;
   }
 
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {

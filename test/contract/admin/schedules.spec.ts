@@ -77,6 +77,8 @@ contract(
       t.only('nack', `redelivers the failed run of a job with noOverlap once (backoffMs: ${backoffMs})`, async () => {
         const { service, subject, job, start, admin } = createJob({ ...exclusive, backoffMs });
         job.work = () => Promise.reject(new Error('503'));
+        await (await t.client()).emitAsync(subject, { dueAt: 'before the job existed' });
+        await t.pass(10);
         await start();
         const { dueAt } = await admin.schedules.run({ subject });
         await eventually(async () => {
@@ -87,7 +89,10 @@ contract(
         job.work = () => undefined;
         expect(await admin.schedules.run({ subject })).toMatchObject({ dueAt, isRedelivery: true });
         await t.eventually(() => job.runs.length === 2);
-        expect([job.runs, await t.broker.facts.sequences(subject)]).toEqual([[dueAt, dueAt], [1]]);
+        expect([job.runs, await t.broker.facts.sequences(subject)]).toEqual([
+          [dueAt, dueAt],
+          [1, 2],
+        ]);
       });
 
     t.only('nack', 'starts a job with noOverlap once if two commands ask at the same moment', async () => {

@@ -24,6 +24,8 @@ export interface Database {
   write(tx, name: string): Promise<unknown>;
   /** A statement that changes nothing, and on Postgres takes a moment. */
   select(tx): Promise<unknown>;
+  /** A statement that on Postgres takes a minute. */
+  block(tx): Promise<unknown>;
   /** A statement that the database rejects. */
   fail(tx): Promise<unknown>;
   /** A statement that loses a deadlock or a write conflict. */
@@ -114,6 +116,7 @@ export function listPostgresDatabases(postgres: UsedPostgres): Record<string, ()
       store: new PostgresEventStore(sql, { schema: postgres.schema() }),
       write: (tx, name) => run(tx, `INSERT INTO ${table} (name) VALUES ('${name}')`),
       select: (tx) => run(tx, 'SELECT 1 AS one FROM pg_sleep(0.01)'),
+      block: (tx) => run(tx, 'SELECT 1 AS one FROM pg_sleep(60)'),
       fail: (tx) => run(tx, 'SELECT 1 / 0 AS nothing'),
       conflict: (tx) => run(tx, `DO $$ BEGIN RAISE EXCEPTION 'deadlock' USING ERRCODE = '40P01'; END $$`),
       rollBack: (tx) => run(tx, 'ROLLBACK'),
@@ -176,6 +179,7 @@ function createMongoDatabase(store, rows, counters): Database {
     store,
     write: (session, name) => rows.insertOne({ name }, { session }),
     select: (session) => counters.findOne({}, { session }),
+    block: (session) => counters.findOne({}, { session }),
     fail: (session) => counters.insertOne({ _id: 'hot' }, { session }),
     // The document has changed since the transaction's snapshot.
     conflict: (session) => increment().then(() => increment({ session })),

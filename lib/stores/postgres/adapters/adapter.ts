@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '../../../core/errors/options.js';
+import type { TransactionLimit } from '../../../core/store/event-store.js';
 import { guardPgPool } from '../pool-guards.js';
 import { registerPool, wrapPgPool } from '../pools.js';
 import type { PoolGetter } from '../pools.js';
@@ -17,6 +18,8 @@ export interface StanSql<Tx> {
    * Runs one statement with the placeholders `$1`, `$2` …, and returns its rows (for a write, those of `RETURNING`).
    */
   query(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]>;
+  /** The library's own time limit for a transaction, if it has one. */
+  readonly limit?: TransactionLimit;
 }
 
 /** @publicApi */

@@ -19,11 +19,16 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
     prisma.$transaction(steps, { ...limits, isolationLevel: 'ReadCommitted' });
   // A wrapper may have only `$transaction`.
   const outside = Reflect.get(prisma, '$queryRawUnsafe') === undefined ? undefined : (prisma as unknown as Tx);
+  const { timeout: ms = defaultTimeoutMs } = limits;
   return createAdapter(readPoolOption(pool, 'fromPrisma()'), {
+    limit: { setting: 'timeout of fromPrisma()', value: `${ms} ms`, ms },
     transaction: (work) => transact({ begin, query, outside }, work),
     query,
   });
 }
+
+/** Prisma's own default. One that the app has given to `PrismaClient` cannot be read. */
+const defaultTimeoutMs = 5_000;
 
 /** @publicApi */
 export interface PrismaTransactionLike {

@@ -199,7 +199,7 @@ describe('events that wait for a database connection', () => {
     await arriveAll(harness, 3);
     expect([harness.pipeline.runningCount(), harness.pipeline.waitingCount()]).toEqual([1, 2]);
     await harness.clock.advance(30_000);
-    expect(harness.pipeline.stalls.findHangingRuns()).toHaveLength(1);
+    expect(harness.pipeline.stalls.listFailingEvents(Infinity)).toMatchObject([{ state: 'hanging' }]);
     await harness.arrive(4);
     harness.pipeline.stop();
     await harness.lastRun().succeed();

@@ -65,6 +65,14 @@ describe('on a broker that supports in-progress acks, the pipeline', () => {
     expect(clock.pendingCount()).toBe(0);
   });
 
+  it('with timeoutMs sends one every 10 s, however long the ack wait is', async () => {
+    const { clock, pipeline } = new PipelineHarness({ ackWaitMs: 600_000, timeoutMs: 600_000 });
+    let reported = 0;
+    pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve((reported += 1) > 0) }));
+    await clock.advance(30_000);
+    expect(reported).toBe(3);
+  });
+
   it('also sends them for events that wait in a lane', async () => {
     const { clock, pipeline } = new PipelineHarness({ ackWaitMs: 3_000, lane: () => 'one' });
     const reported: number[] = [];

@@ -86,6 +86,11 @@ const table: Record<base.StanErrorCode, Row> = {
     retryable: false,
     says: ['"ticket:updated"', 'version or inbox'],
   },
+  STAN_HANDLER_TIMEOUT: {
+    error: new errors.HandlerTimeoutError('ticket:updated', 7, 30_000, { cause }),
+    retryable: true,
+    says: ['"ticket:updated" did not finish event 7 within 30000 ms', 'raise timeoutMs'],
+  },
   STAN_UNFINISHED_HANDLER: {
     error: new errors.UnfinishedHandlerError('ticket:updated', 7, 30_000, { cause }),
     retryable: true,

@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
+import { waitForHandler } from '../../../../lib/core/errors/delivery.js';
 import { StoreReadOnlyError } from '../../../../lib/core/errors/stores-and-tools.js';
 import { DeadLetterRequests } from '../../../../lib/core/dead-letters/dead-letter-requests.js';
 import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
@@ -369,12 +370,32 @@ it('rolls back a hanging run as soon as its event is dead-lettered on request', 
   orders.requests.replace([
     { service: 'orders', subject: 'ticket:updated', sequence: 1, timestampNs: 1, by: '', at: '' },
   ]);
-  expect(orders.pipeline.abandonRequestedRuns()).toHaveLength(1);
+  orders.pipeline.abortRequestedRuns();
   orders.isReady = undefined;
   // It would wait for the lock of an open transaction, and be stale after a commit.
   expect(await orders.handle('a', 0)).toBeUndefined();
   expect(orders.ran).toEqual(['a.0']);
   isReady.open();
+});
+
+it('lets the store clean up at once if an operator aborts a run before its handler is called', async () => {
+  const orders = new Orders({ deadLetter: { subject: 'dead' } });
+  const [lock, ended] = [latch(), latch()];
+  const { transaction } = orders.store;
+  orders.store.transaction = async (work) => {
+    await lock.promise;
+    return transaction.call(orders.store, (tx) =>
+      work(tx).catch((error: unknown) => waitForHandler(error).then(ended.open)),
+    );
+  };
+  orders.deliver('a', 0, 0);
+  orders.requests.replace([
+    { service: 'orders', subject: 'ticket:updated', sequence: 1, timestampNs: 1, by: '', at: '' },
+  ]);
+  orders.pipeline.abortRequestedRuns();
+  lock.open();
+  await ended.promise;
+  expect(orders.ran).toEqual([]);
 });
 
 it('a slow gap query is not reported as a problem', async () => {

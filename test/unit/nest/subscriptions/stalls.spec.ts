@@ -1,80 +1,15 @@
 import { once } from 'node:events';
-import { Logger } from '@nestjs/common';
-import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 
-import { encodePauses } from '../../../../lib/core/instances/pauses.js';
-import { PublishRefusedError, RetryLaterException, ServerStan, StanHealthIndicator } from '../../../../lib/index.js';
-import type { StanContext, StanSubscriptionOptions } from '../../../../lib/index.js';
+import { PublishRefusedError, RetryLaterException, StanHealthIndicator } from '../../../../lib/index.js';
+import type { StanContext } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
-import { FakeDriver } from '../../../support/fake-driver.js';
-import type { FakeMessage } from '../../../support/fake-driver.js';
+import { ackWaitMs, startService, useFakeTimeAndLog } from '../../../support/fake-service.js';
 import { latch } from '../../../support/wait.js';
 
-const lines: string[] = [];
-const ackWaitMs = 30_000;
+const { lines } = useFakeTimeAndLog();
 const fail = () => Promise.reject(new Error('no database'));
 const hang = () => new Promise(() => undefined);
-
-beforeEach(() => {
-  vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] });
-  lines.length = 0;
-  const record = (line: unknown) => void lines.push(String(line));
-  Logger.overrideLogger({ log: record, warn: record, error: () => undefined });
-});
-afterEach(() => {
-  vi.useRealTimers();
-  Logger.overrideLogger(['error', 'warn', 'log']);
-});
-
-/** A service with one handler, which receives the sequence of each event as its data. */
-async function startService(
-  handle: (id: number, context: StanContext) => unknown,
-  options: StanSubscriptionOptions = {},
-  driverFeatures = {},
-) {
-  const driver = Object.assign(new FakeDriver({ acksAtOnce: true }), driverFeatures);
-  driver.hasEvents = false;
-  const subscription = { queueGroup: 'orders', durableName: 'orders', maxInFlight: 3, ackWaitMs, ...options };
-  const connection = { clusterId: 'shop', clientId: 'orders-0', control: 'control', drainTimeoutMs: 1 };
-  const server = new ServerStan({ ...connection, subscription }, () => driver);
-  server.addHandler('ticket', async (id: number, context: StanContext) => handle(id, context), true);
-  await server.listen(() => undefined);
-  onTestFinished(() => server.close());
-  const messages = new Map<number, FakeMessage>();
-  const deliver = async (sequences: number[], redeliveryCount = 0) => {
-    for (const sequence of sequences) {
-      const delivery = { sequence, redeliveryCount, data: String(sequence) };
-      messages.set(sequence, driver.subscriptionOf('ticket').deliver(delivery)!);
-    }
-    await settled();
-  };
-  /** Delivers the events now, and again after each of the next ack waits. */
-  const keepDelivering = async (
-    sequences: number[],
-    ackWaits: number,
-    meanwhile?: (round: number) => Promise<void>,
-  ) => {
-    await deliver(sequences);
-    for (let round = 1; round <= ackWaits; round += 1) {
-      await meanwhile?.(round);
-      vi.advanceTimersByTime(ackWaitMs);
-      await deliver(sequences, round);
-    }
-  };
-  const requestDeadLetter = (sequence: number) => {
-    const { timestampNs } = messages.get(sequence)!;
-    const request = {
-      service: 'orders',
-      subject: 'ticket',
-      sequence,
-      timestampNs,
-      by: 'ada',
-      at: new Date().toISOString(),
-    };
-    driver.subscriptionOf('control').deliver({ data: encodePauses([], [request]) });
-  };
-  return { server, driver, messages, deliver, keepDelivering, requestDeadLetter };
-}
 
 describe('failing events', () => {
   it('are a stall after three ack waits without a success, named with their duration and last error', async () => {
@@ -225,9 +160,7 @@ describe('a handler that hangs', () => {
       vi.advanceTimersByTime(5_000);
       released.open();
       await settled();
-      expect([messages.get(1)?.acks, server.load()[0]?.running, server.problems()]).toEqual([0, 0, []]);
-      await service.deliver([1], 4);
-      await settled();
+      expect([server.load()[0]?.running, server.problems()]).toEqual([0, []]);
       expect([events, handled, messages.get(1)?.acks]).toEqual([['deadLettered'], [2], 1]);
     },
   );

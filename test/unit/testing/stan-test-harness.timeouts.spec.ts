@@ -1,0 +1,73 @@
+import { once } from 'node:events';
+import { Controller, Module } from '@nestjs/common';
+import { Ctx } from '@nestjs/microservices';
+import { StanCron, StanModule } from 'nestjs-stan';
+import type { StanContext } from 'nestjs-stan';
+import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
+import { expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { listenerFor } from '../../support/contract.js';
+import { eventually, latch } from '../../support/wait.js';
+
+const timeoutMs = 600_000;
+
+async function start(controller, broker?: 'jetstream') {
+  @Module({ imports: [StanModule.forRoot({ service: 'exports', drainTimeoutMs: 1 })], controllers: [controller] })
+  class ExportsModule {}
+  const server = { store: new MemoryEventStore() };
+  const harness = await StanTestHarness.start({ module: ExportsModule, server, ...(broker && { broker }) });
+  cleanUpAfterTest(() => harness.close());
+  return Object.assign(harness, { addInstance: () => harness.addApp({ module: ExportsModule, server }) });
+}
+
+it.each([undefined, 'jetstream'] as const)(
+  'advance() redelivers no running job, and times it out when it is due (%s)',
+  async (broker) => {
+    const started = latch();
+    const handle = (_data, { signal }: StanContext) => (started.open(), once(signal, 'abort'));
+    const harness = await start(listenerFor('due', { timeoutMs, maxDeliveries: 1 }, handle), broker);
+    await harness.emit('due', {});
+    await started.promise;
+    await harness.advance('9m');
+    expect([harness.facts('redelivered', 'due'), harness.facts('failed', 'due')]).toEqual([[], []]);
+    await harness.advance('1m');
+    expect((await harness.failed('due')).error).toMatchObject({ code: 'STAN_HANDLER_TIMEOUT' });
+    await harness.emitted('exports:dead');
+    expect(harness.facts('handled', 'due')).toEqual([]);
+  },
+);
+
+it('a timeout uses a step of backoffMs, and ends the run that a job with noOverlap waits for', async () => {
+  const contexts: StanContext[] = [];
+  @Controller()
+  class Jobs {
+    @StanCron('due', '0 0 1 1 *', { timeoutMs: 20_000, noOverlap: true, backoffMs: [60_000] })
+    run(@Ctx() context: StanContext) {
+      contexts.push(context);
+      return once(context.signal, 'abort');
+    }
+  }
+  const harness = await start(Jobs, 'jetstream');
+  await harness.emit('due', {});
+  await eventually(() => contexts.length === 1);
+  await harness.advance('20s');
+  await harness.failed('due');
+  await harness.advance('50s');
+  expect(contexts).toHaveLength(1);
+  await harness.advance('40s');
+  await harness.emitted('exports:dead');
+  expect(contexts).toHaveLength(2);
+});
+
+it('the event store counts a first run that has timed out, so the next instance knows of it', async () => {
+  let runCount = 0;
+  const handle = (_data, { signal }: StanContext) => ((runCount += 1), once(signal, 'abort'));
+  const options = { timeoutMs: 1, inbox: { id: 'delivery' }, maxDeliveries: 2, sparesOutages: false } as const;
+  const harness = await start(listenerFor('due', options, handle));
+  await harness.emit('due', {});
+  await harness.failed('due');
+  await harness.app.close();
+  await harness.addInstance();
+  await harness.emitted('exports:dead');
+  expect(runCount).toBe(2);
+});
