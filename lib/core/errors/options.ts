@@ -220,7 +220,7 @@ export class DuplicatePackageError extends StanError {
     super(
       'two copies of nestjs-stan are loaded, and Nest cannot inject the classes of one from the StanModule of the other ' +
         `(${locations.join(' and ')}); give all packages of the workspace the same version of nestjs-stan and of its peer ` +
-        'dependencies, such as Nest and pg: "pnpm why -r nestjs-stan" or "npm ls nestjs-stan" lists the copies',
+        'dependencies, such as Nest and pg, then run "pnpm dedupe" or "npm dedupe"',
       options,
     );
   }
