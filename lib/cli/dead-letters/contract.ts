@@ -11,12 +11,10 @@ export class Contract {
     private readonly compile: (schema: object) => (value: unknown) => string | undefined,
   ) {}
 
-  /** @throws AsyncApiError if the file is not an AsyncAPI document, CommandError if ajv is not installed */
+  /** @throws AsyncApiError if the file is not an AsyncAPI document */
   static async open(file: string): Promise<Contract> {
     const document = await readDocument(file);
-    const { Ajv } = await import('ajv').catch((cause: unknown) => {
-      throw new CommandError('--contract needs the package ajv; run: npm install ajv', { cause });
-    });
+    const { Ajv } = await import('ajv');
     // AsyncAPI adds its own keywords to JSON Schema. Validating formats would need another package.
     const ajv = new Ajv({ strict: false, validateFormats: false, validateSchema: false, allErrors: true });
     const { channels, components } = document;
