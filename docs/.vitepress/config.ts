@@ -9,7 +9,9 @@ function group(text: string, pages: Readonly<Record<string, string>>) {
 
 const sidebar = [
   group('Start', {
-    '/start/jetstream-start': 'Start with JetStream',
+    '/start/install': 'Install',
+    '/start/how-it-works': 'How it works',
+    '/start/jetstream-start': 'Your first service',
     '/start/example-service': 'Example service',
     '/start/recipes': 'Recipes',
   }),
@@ -37,6 +39,7 @@ const sidebar = [
     '/consistency/mongodb': 'MongoDB',
   }),
   group('Operations', {
+    '/operations/production': 'Going to production',
     '/operations/jetstream': 'JetStream in production',
     '/operations/observability': 'Health, metrics and tracing',
     '/operations/dashboard': 'Dashboard',
