@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
 
 import { PublishRefusedError, RetryLaterException, StanHealthIndicator } from '../../../../lib/index.js';
@@ -238,4 +239,14 @@ describe('an event that may have crashed earlier processes', () => {
     await deliver([1, 2, 3, 4, 5], 2);
     expect(warnings()).toHaveLength(3);
   });
+});
+
+it('a handler that hangs logs the line that the manual shows', async () => {
+  const { deliver } = await startService(hang, { deadLetter: { subject: 'orders:dead' } });
+  await deliver([17]);
+  vi.advanceTimersByTime(ackWaitMs * 3);
+  const page = readFileSync(new URL('../../../../docs/operations/observability.md', import.meta.url), 'utf8');
+  const [line] = lines.filter((line) => line.includes('stalled'));
+  const asOnPage = line.replace(/ in .* has been/, ' in Orders.charge has been').replaceAll('ticket', 'order:placed');
+  expect(page.replaceAll('\n', ' ')).toContain(asOnPage);
 });
