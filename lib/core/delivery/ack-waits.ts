@@ -22,7 +22,7 @@ export class AckWaits {
   /** The last event of that read whose handler finished synchronously. */
   private lastOfRead: TrackedEvent | undefined = undefined;
   /** The events that the last round of extensions has left out. */
-  private shared: ReadonlySet<TrackedEvent> = new Set();
+  private unextended: ReadonlySet<TrackedEvent> = new Set();
   private slowestRunMs = 0;
   private readonly warnings = new WarningFilter();
   private orderWarnedAtMs = -Infinity;
@@ -97,6 +97,7 @@ export class AckWaits {
   /** Call it when a limit begins to outlast the ack wait, since the events that are waiting may have little of it left. */
   extendNow(): void {
     if (this.extensions.isStarted || !this.scheduler.mayOutlastAckWait()) return;
+    this.unextended = new Set(this.table.listHere().filter(({ state }) => state !== 'running'));
     this.extensions.start();
     void this.extensions.runNow();
   }
@@ -141,7 +142,7 @@ export class AckWaits {
     const { options } = this.setup;
     const { tries, dueAtMs } = event;
     const isTimelyRetry = tries > 0 && nowMs - dueAtMs < (options.ackWaitMs * margin) / 2;
-    return !isTimelyRetry && (!this.isExtended(event) || this.shared.has(event)) && isSharedGroup(options);
+    return !isTimelyRetry && (!this.isExtended(event) || this.unextended.has(event)) && isSharedGroup(options);
   }
 
   private getReserveMs(event: TrackedEvent, nowMs: number): number {
@@ -170,14 +171,18 @@ export class AckWaits {
   };
 
   private extendAll(): void {
-    this.shared = this.scheduler.shareBacklog();
+    const shared = this.scheduler.shareBacklog();
     const nowMs = this.setup.clock.nowMs();
+    // The server confirms an in-progress ack even if it has just given the event to another member.
+    const isTooLate = (event: TrackedEvent): boolean =>
+      event.state !== 'running' && event.ackWaitLeftMs(nowMs) <= this.setup.options.ackWaitMs * margin;
+    this.unextended = new Set([...shared, ...[...this.unextended].filter((event) => event.isHere && isTooLate(event))]);
     const open = this.table.listHere().filter((event) => !event.isSettled() && this.isExtended(event));
     if (open.length === 0) this.extensions.stop();
     for (const event of open) {
       const { pending } = event;
       // Once its ack wait is over, another member may have the event.
-      if (pending === undefined || pending.ackDeadlineMs <= nowMs || this.shared.has(event)) continue;
+      if (pending === undefined || pending.ackDeadlineMs <= nowMs || this.unextended.has(event)) continue;
       void pending.message.extend?.().then((isExtended) => isExtended && pending.extended(nowMs));
     }
   }

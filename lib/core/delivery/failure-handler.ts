@@ -89,7 +89,7 @@ export class FailureHandler {
       error,
       replaced,
       deliveries,
-      tries: event.tries,
+      tries: event.attempts,
       ...failureContext,
       // During an outage, in-process retries would only delay other events.
       mayRetryHere: failureContext.mayRetryHere && this.outages?.isOutage() !== true,
@@ -141,7 +141,7 @@ export class FailureHandler {
     if (this.outages !== undefined && !isReplay) return undefined;
     return this.policy.isLastAttempt({
       deliveries: isReplay ? (event.pending?.message.redeliveryCount ?? 0) + 1 : this.countDeliveries(event),
-      tries: event.tries,
+      tries: event.attempts,
       ...failureContext,
       isReplayed: isReplay,
     });

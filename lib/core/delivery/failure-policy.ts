@@ -76,7 +76,7 @@ export class FailurePolicy {
 export interface FailedDelivery extends Thrown {
   /** Failed deliveries, including this one. */
   readonly deliveries: number;
-  /** How often the handler was started in this delivery. */
+  /** The runs that count against `retry.attempts`. */
   readonly tries: number;
   /** Time until the server redelivers the event. */
   readonly ackWaitLeftMs: number;

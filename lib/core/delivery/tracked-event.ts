@@ -13,6 +13,8 @@ export class TrackedEvent implements PendingMessage {
   private ackWaitFromMs: number;
   private heldUntilMs = -Infinity;
   private runCount = 0;
+  /** The runs of deliveries that ended while a retry was waiting. */
+  private unfinishedRuns = 0;
   private renewalCount = 0;
   private runsBefore = Infinity;
   private lastFailure: Failure | undefined = undefined;
@@ -76,6 +78,14 @@ export class TrackedEvent implements PendingMessage {
   /** How often the handler was started in this delivery. */
   get tries(): number {
     return this.runCount;
+  }
+
+  /**
+   * The runs that count against `retry.attempts`. A delivery that ends before its last retry is not a failed one, so the
+   * next continues its count; otherwise an event whose retries never fit into an ack wait would never be given up.
+   */
+  get attempts(): number {
+    return this.runCount + this.unfinishedRuns;
   }
 
   /** Whether its handler has run here before, in this delivery or an earlier one. */
@@ -198,6 +208,7 @@ export class TrackedEvent implements PendingMessage {
   /** @param isExpected - false if the failure does not count against `maxInFlight`, or is reported elsewhere */
   failed(failure: Failure, isExpected: boolean, nowMs: number): void {
     this.lastFailure = failure;
+    this.unfinishedRuns = 0;
     this.returnedAtMs = undefined;
     if (isExpected) this.expectRedelivery(nowMs);
     else this.expectedUntilMs = -Infinity;
@@ -212,6 +223,7 @@ export class TrackedEvent implements PendingMessage {
   /** Ends its delivery. */
   leave(): void {
     if (this.runCount === 0) this.discount();
+    else if (this.current !== 'running') this.unfinishedRuns += this.runCount;
     if (this.settled) this.current = 'done';
     else this.current = this.returnedAtMs === undefined ? 'awaitingRedelivery' : 'awaitingAck';
   }

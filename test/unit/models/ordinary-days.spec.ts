@@ -7,7 +7,7 @@
  *   anywhere. It may not start an event that waits for a retry, its lane, a limit, or room in its `maxInFlight`.
  * - `health`: health is `up` two ack waits after the last failure and its delay.
  * - `spacing`: the runs of a rate limit are evenly spaced.
- * - `log`: without a kill or a failure, the log blames no event for a crash.
+ * - `log`: without a kill, a failure or a run that outlasted the ack wait, the log blames no event for a crash.
  *
  * STAN cannot restart an ack wait, has no naks, and chooses the instance itself, so it has these exceptions:
  *

@@ -152,6 +152,23 @@ describe('a retry that has queued behind other events', () => {
   it('does not start with too little of an ack wait that cannot be restarted', async () => {
     expect(await queueRetry(() => ({}))).toEqual([1, 2]);
   });
+
+  it('is made up in the next delivery if it has expired, so that the event still becomes a dead letter', async () => {
+    const retry = { attempts: 2, delayMs: 100 };
+    const harness = new PipelineHarness({
+      ...group,
+      concurrency: 1,
+      retry,
+      maxDeliveries: 1,
+      deadLetter: { subject: 'dead' },
+    });
+    await arriveAll(harness, 2);
+    await harness.lastRun().fail(new Error('no'));
+    await finishAfter(harness, 11_000);
+    await harness.arrive(1, { redeliveryCount: 1 });
+    await harness.lastRun().fail(new Error('no'));
+    expect([started(harness), harness.deadLetters.length]).toEqual([[1, 2, 1], 1]);
+  });
 });
 
 it('a handler asks for an event per free slot, and for as many as it has finished in the last second', async () => {

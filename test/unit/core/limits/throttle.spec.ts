@@ -54,6 +54,16 @@ describe('a deferral with throttle', () => {
     expect(harness.eventsOf('handlerError').at(-1)).toMatchObject({ sequence: 2, deliveries: 1 });
   });
 
+  it('does not extend an ack wait that is about to end, since the server may have redelivered the event', async () => {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 }, () => new ConnectionLimit({}));
+    await harness.arrive(1);
+    harness.pipeline.accept(Object.assign(makeMessage(2), { extend: () => Promise.resolve(true) }));
+    await harness.clock.advance(29_999);
+    await harness.lastRun().fail(tooManyRequests(1_000));
+    await harness.clock.advance(2_000);
+    expect(started(harness)).toEqual([1]);
+  });
+
   it('outlasts a pause, and leaves no timer after a stop', async () => {
     const harness = new PipelineHarness(group);
     await harness.arrive(1);

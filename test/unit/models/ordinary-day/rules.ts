@@ -25,7 +25,8 @@ export class Rules {
   private readonly originMs = Date.now();
   /** Until then, a failure may explain a health problem. */
   private troubledUntilMs = -Infinity;
-  private wasKilled = false;
+  /** False after a kill, a failure or a run that outlasted the ack wait. */
+  private isPlain = true;
 
   constructor(
     private readonly plan: Plan,
@@ -56,7 +57,7 @@ export class Rules {
   }
 
   killed(instance: Instance): void {
-    this.wasKilled = true;
+    this.isPlain = false;
     this.setState(instance, 'killed');
   }
 
@@ -120,6 +121,7 @@ export class Rules {
     const tookMs = nowMs - (this.isJetStream ? run.startMs : run.deliveredAtMs);
     event.mayRepeat ||=
       tookMs > ackWaitMs - (this.isJetStream ? ackWaitMs * 0.05 : handoverMs) && this.plan.connections === undefined;
+    this.isPlain &&= error === undefined && nowMs - run.startMs < ackWaitMs;
     if (error === undefined) {
       event.successes.push(instance);
       this.open.delete(event);
@@ -167,7 +169,7 @@ export class Rules {
     );
     if (twice.length > 0) this.violate('once', `${twice.length} events succeeded twice, first ${twice[0]!.id}`);
     const blame = logLines.find((line) => line.includes('may be the cause'));
-    if (blame !== undefined && !this.wasKilled && this.troubledUntilMs === -Infinity) this.violate('log', blame);
+    if (blame !== undefined && this.isPlain) this.violate('log', blame);
   }
 
   private get concurrency(): number {
