@@ -331,7 +331,7 @@ export interface DriverSubscription {
   /** Requests more events if `demand()` has grown. */
   pull?(): void;
   /** Changes the window of a queue group member. Omitted for STAN, where the server enforces it. */
-  setMaxInFlight?(count: number): void;
+  resizeWindow?(count: number): void;
   /** The unacked events of all members; `undefined` if the server does not reply. Never rejects. Omitted for STAN. */
   countUnacked?(): Promise<number | undefined>;
   /**

@@ -54,10 +54,10 @@ export class ExtraWindow {
     const added = this.size;
     this.factor *= 2;
     this.recoveryCheck.start();
-    if (subscription.setMaxInFlight === undefined) this.addMember(added);
+    if (subscription.resizeWindow === undefined) this.addMember(added);
     else {
       this.resized = subscription;
-      subscription.setMaxInFlight(this.size);
+      subscription.resizeWindow(this.size);
     }
   }
 
@@ -73,7 +73,7 @@ export class ExtraWindow {
     this.retirement = undefined;
     this.factor = 1;
     this.changedAtMs = -Infinity;
-    this.resized?.setMaxInFlight?.(this.size);
+    this.resized?.resizeWindow?.(this.size);
     this.resized = undefined;
     this.messages = new WeakSet();
     return this.changes.run(async () => {

@@ -369,8 +369,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
     this.requests.pull();
   }
 
-  setMaxInFlight(count: number): void {
-    this.requests.setMaxInFlight(count);
+  resizeWindow(count: number): void {
+    this.requests.resizeWindow(count);
   }
 
   async countUnacked(): Promise<number | undefined> {

@@ -120,7 +120,7 @@ export class PullRequests {
     return this.host.clock.nowMs() - this.lastPullAtMs;
   }
 
-  setMaxInFlight(count: number): void {
+  resizeWindow(count: number): void {
     this.credit.maxInFlight = count;
     this.pull();
   }
