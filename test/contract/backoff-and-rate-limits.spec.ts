@@ -165,7 +165,7 @@ contract('rateLimit', (t) => {
     const rateLimiters = { provider: new RateLimiterMemory({ points: 1, duration: 1 }) };
     const starting = createService(t, { rateLimit: 'partner' }).start({ rateLimiters });
     await expect(starting).rejects.toThrow(
-      /"rateLimit" of Listener.handle: .*rateLimiters \(provider\), got "partner"/,
+      /"rateLimit" of Listener.handle: .*rateLimiters \(provider\), .*, got "partner"/,
     );
   });
 });
