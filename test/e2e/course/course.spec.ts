@@ -54,6 +54,7 @@ describe('docs/stan/tutorial.md', () => {
       'Redelivery and durable subscriptions',
       'Typed subjects and payloads',
       'Exactly-once processing',
+      'The same listener in Nest',
       'Next steps',
     ]);
   });
