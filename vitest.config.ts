@@ -203,6 +203,7 @@ export default defineConfig({
       suite('sample', { testTimeout: 240_000, include: [sample], env: { TEST_BROKERS: 'embedded' } }),
       suite('e2e', {
         testTimeout: 240_000,
+        include: ['test/e2e/**/*.spec.ts', 'sample-app/**/*.spec.ts'],
         exclude: [realServer, sample, course, crashes],
         env: { TEST_BROKERS: 'embedded' },
       }),

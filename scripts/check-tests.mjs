@@ -9,6 +9,7 @@ const stray = ['lib', 'test', 'sample-app', 'bench', 'examples']
   .flatMap((folder) => listFiles(folder))
   .filter((path) => /\.(spec|test)\.[cm]?[jt]sx?$/.test(path))
   .filter((path) => !path.startsWith('test/consumers/')) // run by test-consumers.mjs, where they are installed
+  .filter((path) => !/^sample-app\/.*\.spec\.ts$/.test(path)) // in the project e2e
   .filter((path) => !projects.some((name) => path.startsWith(`test/${name}/`) && path.endsWith('.spec.ts')));
 
 for (const path of stray)

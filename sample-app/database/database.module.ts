@@ -1,21 +1,23 @@
 import { Module } from '@nestjs/common';
 import type { DynamicModule } from '@nestjs/common';
+import { readDatabaseUrl } from '../service/service-environment.js';
+import type { ServiceName } from '../service/service-environment.js';
 import { Database } from './database.js';
-import { migrate } from './migrate.js';
-import type { ServiceEnvironment } from '../service/service-environment.js';
+import { LegacyOutbox } from './migrations/legacy-outbox.js';
+import { migrate } from './migrations/migrate.js';
 
-/** Gives a service its {@link Database}, whose tables exist before it is used. */
+/** Gives a service its {@link Database} at `DATABASE_URL`, which is migrated before it is used. */
 @Module({})
 export class DatabaseModule {
-  static register({ databaseUrl, service }: ServiceEnvironment, tables: string): DynamicModule {
+  static register(service: ServiceName, tables: string): DynamicModule {
     const database = {
       provide: Database,
       useFactory: async () => {
-        const opened = new Database(databaseUrl);
+        const opened = new Database(readDatabaseUrl(service));
         await migrate(opened, service, tables);
         return opened;
       },
     };
-    return { module: DatabaseModule, global: true, providers: [database], exports: [database] };
+    return { module: DatabaseModule, global: true, providers: [database, LegacyOutbox], exports: [database] };
   }
 }

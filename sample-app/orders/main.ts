@@ -1,5 +1,14 @@
 import 'reflect-metadata';
-import { bootstrap } from '../service/bootstrap.js';
+import { NestFactory } from '@nestjs/core';
+import { startService } from 'nestjs-stan';
+import { refuseForeignRequests } from '../service/refuse-foreign-requests.js';
+import { applyBrokerAlias, readHttpAddress } from '../service/service-environment.js';
+import { traceRequests } from '../service/tracing.module.js';
 import { OrdersModule } from './orders.module.js';
 
-await bootstrap('orders', (environment) => OrdersModule.register(environment));
+applyBrokerAlias();
+const { host, port } = readHttpAddress(3002);
+
+const app = await NestFactory.create(OrdersModule);
+app.use(traceRequests, refuseForeignRequests(host));
+await startService(app, port, host);

@@ -9,6 +9,6 @@ export interface Order {
   readonly price: number;
   /** An order that expires is also cancelled. */
   readonly payment: 'unpaid' | 'paid' | 'expired';
-  /** When it expires unless it is paid; null for an order from a release without expiry. */
+  /** When it expires unless it is paid; null if it never expires. */
   readonly expiresAt: Date | null;
 }

@@ -1,4 +1,4 @@
-/** The tables of `orders`: the orders, and its own copy of the tickets, made from their events. */
+/** The tables of `orders`: the orders, the sales, and its own copy of the tickets, made from their events. */
 export const ordersSchema = `
   CREATE TABLE IF NOT EXISTS tickets (
     id uuid PRIMARY KEY,
@@ -15,11 +15,14 @@ export const ordersSchema = `
     status text NOT NULL CHECK (status IN ('created', 'cancelled')),
     ticket_id uuid NOT NULL REFERENCES tickets,
     price numeric(12, 2) NOT NULL,
-    created_at timestamptz NOT NULL DEFAULT now()
+    created_at timestamptz NOT NULL DEFAULT now(),
+    payment text NOT NULL DEFAULT 'unpaid' CHECK (payment IN ('unpaid', 'paid', 'expired')),
+    expires_at timestamptz
   );
-  -- Earlier releases ignore these columns, so the schema version is unchanged.
-  ALTER TABLE orders
-    ADD COLUMN IF NOT EXISTS payment text NOT NULL DEFAULT 'unpaid' CHECK (payment IN ('unpaid', 'paid', 'expired')),
-    ADD COLUMN IF NOT EXISTS expires_at timestamptz;
   -- A ticket is sold once, whatever two instances do at the same moment.
-  CREATE UNIQUE INDEX IF NOT EXISTS one_order_per_ticket ON orders (ticket_id) WHERE status = 'created';`;
+  CREATE UNIQUE INDEX IF NOT EXISTS one_order_per_ticket ON orders (ticket_id) WHERE status = 'created';
+  CREATE TABLE IF NOT EXISTS sales (
+    day date PRIMARY KEY,
+    payments integer NOT NULL,
+    revenue numeric NOT NULL
+  );`;

@@ -52,9 +52,12 @@ export class OrdersService {
         const reason = order.payment === 'expired' ? 'has expired' : 'was cancelled';
         throw new ConflictException(`order ${id} ${reason}; order the ticket again`);
       }
+      if (order.payment === 'paid') return order;
       const paid: Order = { ...order, payment: 'paid' };
       await this.orders.update(transaction, paid);
       await this.outbox.cancel(transaction, 'order:expired', id);
+      const { version, ticketId, price } = paid;
+      await this.outbox.add(transaction, 'order:paid', { id, version, ticketId, price });
       return paid;
     });
   }

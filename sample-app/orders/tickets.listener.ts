@@ -9,7 +9,6 @@ import { TicketCopiesRepository } from './ticket-copies.repository.js';
 /**
  * Keeps the copy of the tickets. Each version is applied exactly once and in order, in the handler's transaction. The
  * lane keeps an instance from running two updates of one ticket concurrently, where the later one could only wait.
- * Queue group, durable name and ack wait are the service's defaults, see messaging/service-options.ts.
  */
 @Controller()
 export class TicketsListener {

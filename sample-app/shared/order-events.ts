@@ -38,3 +38,16 @@ export class OrderExpired extends VersionedEvent {
   @IsUUID()
   readonly ticketId!: string;
 }
+
+/** An order was paid. */
+export class OrderPaid extends VersionedEvent {
+  @IsUUID()
+  readonly ticketId!: string;
+
+  @IsNumber({ maxDecimalPlaces: 2 })
+  @Min(0)
+  readonly price!: number;
+}
+
+/** The receipt for the order with this id was mailed. */
+export class ReceiptSent extends VersionedEvent {}

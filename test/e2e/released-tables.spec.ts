@@ -5,7 +5,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import { PostgresEventStore } from 'nestjs-stan/postgres';
 import { describe, expect, it } from 'vitest';
 import type { Database } from '../../sample-app/database/database.js';
-import { migrate } from '../../sample-app/database/migrate.js';
+import { migrate } from '../../sample-app/database/migrations/migrate.js';
 import { ordersSchema } from '../../sample-app/orders/orders.schema.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { eventually } from '../support/wait.js';

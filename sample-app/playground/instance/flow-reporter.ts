@@ -6,8 +6,6 @@ import { ClientStan, NonRetriableException, ServerStan, StanOutbox } from 'nestj
 import type { StanContext } from 'nestjs-stan';
 import type { Observable } from 'rxjs';
 import { defer, mergeMap, tap } from 'rxjs';
-import { SERVICE_ENVIRONMENT } from '../../service/service-environment.js';
-import type { ServiceEnvironment } from '../../service/service-environment.js';
 import type { ShopEvents, Subject } from '../../shared/shop-events.js';
 import type { FlowEntry } from './service-messages.js';
 import type { SupervisorLink } from './supervisor-link.js';
@@ -18,18 +16,20 @@ const positionHeader = 'shop-position';
 /** Reports to the page what happens to the events of an instance, and injects the faults that the page asks for. */
 export class FlowReporter implements NestInterceptor {
   private readonly logger = new ConsoleLogger('VersionGate', { logLevels: ['log'] });
-  private instance = '';
 
-  constructor(private readonly supervisor: SupervisorLink) {}
+  constructor(
+    private readonly supervisor: SupervisorLink,
+    private readonly instance: string,
+  ) {}
 
   /** Reports what no interceptor sees: published, parked and duplicate events, and new dead letters. */
   attach(app: INestApplication): void {
-    this.instance = app.get<ServiceEnvironment>(SERVICE_ENVIRONMENT, { strict: false }).clientId;
     this.watchOutbox(app.get(StanOutbox, { strict: false }), app.get(ClientStan, { strict: false }));
     this.watchServer(app.get(ServerStan, { strict: false }));
   }
 
   intercept(execution: ExecutionContext, next: CallHandler): Observable<unknown> {
+    if (execution.getType() !== 'rpc') return next.handle();
     const rpc = execution.switchToRpc();
     const delivery = rpc.getContext<StanContext>();
     const attributes = {

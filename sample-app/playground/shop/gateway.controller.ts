@@ -28,7 +28,7 @@ export class GatewayController {
     await this.forward('tickets', request, response);
   }
 
-  @All(['orders', 'orders/:id', 'orders/:id/payment', 'ticket-copies'])
+  @All(['orders', 'orders/:id', 'orders/:id/payment', 'sales', 'ticket-copies'])
   async orders(@Req() request: GatewayRequest, @Res() response: GatewayResponse): Promise<void> {
     await this.forward('orders', request, response);
   }

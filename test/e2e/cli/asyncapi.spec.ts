@@ -40,8 +40,10 @@ const startsItself = `
 
 describe('nestjs-stan asyncapi', () => {
   it("prints the sample's committed document without a broker or a database", async () => {
-    const printed = await asyncapi('print', shop, '--export', 'Shop', '--title', 'Ticket shop', '--strict');
+    const printed = await asyncapi('print', shop, '--export', 'Shop', '--title', 'Ticket shop');
     expect(printed.code).toBe(0);
+    // The one handler that uses Nest's own decorator.
+    expect(printed.err).toBe('"order:expired" is not described: ExpiryListener.expired has no contract\n');
     expect(printed.out).toBe(readFileSync(checkedIn, 'utf8'));
   });
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from 'vitest';
 import { Database } from '../../../sample-app/database/database.js';
-import { migrate } from '../../../sample-app/database/migrate.js';
+import { migrate } from '../../../sample-app/database/migrations/migrate.js';
 import { createServiceDatabases } from '../../../sample-app/playground/shop/service-databases.js';
 import type { ServiceName } from '../../../sample-app/service/service-environment.js';
 import { startPostgres } from '../../support/postgres/use-postgres.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { readShopOptions } from '../../../sample-app/playground/shop/shop-options.js';
-import { readServiceEnvironment } from '../../../sample-app/service/service-environment.js';
+import { readClientId, readDatabaseUrl, readHttpAddress } from '../../../sample-app/service/service-environment.js';
 
 describe("the sample's environment variables", () => {
   const databaseUrl = 'postgres://shop@db/orders';
@@ -8,22 +8,21 @@ describe("the sample's environment variables", () => {
   it('are read without the quotes and whitespace of env files', () => {
     const env = {
       DATABASE_URL: `"${databaseUrl}"`,
-      NATS_CLUSTER_ID: 'shop\r',
+      NATS_CLIENT_ID: 'orders-0\r',
       PORT: ' "3005"',
       HOST: '',
       BROKER: 'STAN',
     };
-    const expected = { databaseUrl, clusterId: 'shop', port: 3_005, host: '0.0.0.0' };
-    expect(readServiceEnvironment('orders', env)).toMatchObject(expected);
+    expect(readDatabaseUrl('orders', env)).toBe(databaseUrl);
+    expect(readClientId(env)).toEqual({ clientId: 'orders-0' });
+    expect(readHttpAddress(3_002, env)).toEqual({ port: 3_005, host: '0.0.0.0' });
     const shop = readShopOptions([], { ...env, BROKER: ' JetStream', NATS_URL: ' ' });
     expect(shop).toMatchObject({ databaseUrl, port: 3_005, broker: 'jetstream', natsUrl: undefined, fresh: true });
   });
 
-  it.each([
-    [{ DATABASE_URL: ' ' }, /DATABASE_URL is missing/],
-    [{ DATABASE_URL: databaseUrl, PORT: '0x10' }, /PORT must be/],
-  ])("are rejected with the variable's name if invalid: %j", (env, message) => {
-    expect(() => readServiceEnvironment('orders', env)).toThrow(message);
+  it("are rejected with the variable's name if invalid", () => {
+    expect(() => readDatabaseUrl('orders', { DATABASE_URL: ' ' })).toThrow('DATABASE_URL is missing');
+    expect(() => readHttpAddress(3_002, { PORT: '0x10' })).toThrow('PORT must be');
   });
 
   it.each([

@@ -2,10 +2,10 @@ import { setTimeout } from 'node:timers/promises';
 import { Injectable, Logger } from '@nestjs/common';
 import type { OnModuleDestroy, OnModuleInit } from '@nestjs/common';
 import { StanOutbox } from 'nestjs-stan';
-import { Database } from '../database/database.js';
-import type { Queryable } from '../database/database.js';
-import { hasTable } from '../database/migrate.js';
-import type { ShopEvents, Subject } from '../shared/shop-events.js';
+import { Database } from '../database.js';
+import type { Queryable } from '../database.js';
+import { hasTable } from './migrate.js';
+import type { ShopEvents, Subject } from '../../shared/shop-events.js';
 
 interface LegacyRow {
   readonly aggregate_id: string;

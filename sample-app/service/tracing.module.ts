@@ -5,9 +5,12 @@ import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { resourceFromAttributes } from '@opentelemetry/resources';
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { OnApplicationShutdown } from '@nestjs/common';
+import { Module } from '@nestjs/common';
+import type { DynamicModule, OnApplicationShutdown } from '@nestjs/common';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { ServiceEnvironment } from './service-environment.js';
+import { hostname } from 'node:os';
+import { readClientId } from './service-environment.js';
+import type { ServiceName } from './service-environment.js';
 
 /** Time for the last spans. Unit: milliseconds. */
 const lastSpansMs = 2_000;
@@ -15,9 +18,17 @@ const lastSpansMs = 2_000;
 /**
  * Starts tracing in this process: every request and every event has a trace id, and where `OTEL_EXPORTER_OTLP_ENDPOINT`
  * is set its spans go there. In your own app use the whole SDK with its instrumentations instead.
- * @returns a provider that sends the last spans once the app has closed everything else
  */
-export function startTracing({ service, clientId }: ServiceEnvironment): OnApplicationShutdown {
+@Module({})
+export class TracingModule {
+  static register(service: ServiceName): DynamicModule {
+    return { module: TracingModule, providers: [{ provide: startTracing, useFactory: () => startTracing(service) }] };
+  }
+}
+
+/** Returns a provider that sends the last spans at shutdown. */
+function startTracing(service: ServiceName): OnApplicationShutdown {
+  const { clientId = hostname() } = readClientId();
   const isExported = Boolean(process.env['OTEL_EXPORTER_OTLP_ENDPOINT']);
   const provider = new BasicTracerProvider({
     resource: resourceFromAttributes({ 'service.name': service, 'service.instance.id': clientId }),

@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
 import { PostgresEventStore } from 'nestjs-stan/postgres';
-import type { ServiceName } from '../service/service-environment.js';
-import type { Database, Queryable } from './database.js';
+import type { ServiceName } from '../../service/service-environment.js';
+import type { Database, Queryable } from '../database.js';
 
 /**
  * The schema version that this release creates and reads. In version 1 the service tracked event versions in its own
@@ -14,6 +14,12 @@ const migrationLock = 727_001;
 
 /** The event store and the outbox create their own tables. */
 const commonTables = 'CREATE TABLE IF NOT EXISTS tables_number (number integer NOT NULL)';
+
+/** Earlier releases ignore these columns, so they have no schema version of their own. */
+const addPaymentColumns = `
+  ALTER TABLE IF EXISTS orders
+    ADD COLUMN IF NOT EXISTS payment text NOT NULL DEFAULT 'unpaid' CHECK (payment IN ('unpaid', 'paid', 'expired')),
+    ADD COLUMN IF NOT EXISTS expires_at timestamptz`;
 
 /**
  * Creates the tables of a service, or migrates those of an earlier release. Several instances may start at once:
@@ -31,6 +37,7 @@ export async function migrate(database: Database, service: ServiceName, tables: 
           `${newestNumber}: start that release, or name another database`,
       );
     }
+    if (service === 'orders') await transaction.query(addPaymentColumns);
     await transaction.query(tables);
     if (found === newestNumber) return;
     if (await hasTable(transaction, 'inbox')) await copyInboxVersions(database, transaction, service);
@@ -63,7 +70,7 @@ async function copyInboxVersions(database: Database, transaction: Queryable, ser
        ON CONFLICT (consumer, stream, key) DO UPDATE SET version = GREATEST(known.version, EXCLUDED.version)`,
     [service],
   );
-  // A warning: the services log nothing below it.
+  // A warning: `npm start` logs nothing below it.
   new Logger('Migration').warn(
     `tables of an earlier release: took over the versions of ${rowCount ?? 0} tickets in ` +
       `${Math.round(performance.now() - began)} ms. The table "inbox" stays, and only that release reads it: drop it ` +
