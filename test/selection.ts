@@ -109,6 +109,8 @@ export const weekly: Readonly<Record<string, readonly string[]>> = {
     // The tutorial runs these programs.
     'demos/demos',
     'sample-app/{npm-start,publish-and-listen}',
+    // The playground's page in a browser. The gate tests the services behind it.
+    'sample-app/page',
     // The gate runs these on the real server.
     'sample-app/observability',
     'service-processes',
@@ -116,7 +118,7 @@ export const weekly: Readonly<Record<string, readonly string[]>> = {
     'cli/disk-full',
     'store-migration/',
   ]),
-  'e2e-real': specs('e2e', ['infra/{command-lines,jetstream-cluster}.real', 'sample-app/crashes.real']),
+  'e2e-real': specs('e2e', ['infra/{command-lines,jetstream-cluster}.real', 'sample-app/{counting,crashes}.real']),
   'foreign-clients': specs('foreign-clients', ['after-migration', 'nats-headers']),
   stress: specs('stress', ['broker/store-crash']),
 };
