@@ -14,6 +14,7 @@ export class Run implements HandlerDelivery {
   headers: ReadonlyMap<string, string> | undefined = undefined;
   waitsFor: string | undefined = undefined;
   versionName: string | undefined = undefined;
+  onAbort: ((reason: StanError) => void) | undefined = undefined;
   isSignalRead = false;
   private thrown: readonly unknown[] = noErrors;
   private prediction: boolean | undefined = undefined;
@@ -44,6 +45,10 @@ export class Run implements HandlerDelivery {
 
   get signal(): AbortSignal {
     return (this.controller ??= new AbortController()).signal;
+  }
+
+  get abortReason(): StanError | undefined {
+    return this.latestAbort === undefined ? undefined : (this.signal.reason as StanError);
   }
 
   /** A signal aborts only once, so its reason does not show a later cause. */
@@ -131,7 +136,7 @@ export class Run implements HandlerDelivery {
     this.handlerEnded();
     const abort = this.latestAbort;
     if (abort === undefined || this.outcome === 'acked') return;
-    const isOnlyShutdown = abort.cause === 'shutdown' && abort.reason === this.signal.reason;
+    const isOnlyShutdown = abort.cause === 'shutdown' && abort.reason === this.abortReason;
     const isRolledBack = this.hasTransaction() && !isOnlyShutdown;
     // Programs written before `timeoutMs` may finish their work when a shutdown aborts the signal.
     const mayFinish = isOnlyShutdown && this.host.options.timeoutMs === undefined;
@@ -162,8 +167,11 @@ export class Run implements HandlerDelivery {
   abort(cause: AbortCause, reason: StanError, requestedBy?: string): void {
     if (this.abortedBy === cause || this.abortedBy === 'shutdown') return;
     this.limit?.cancel();
+    const isFirst = this.latestAbort === undefined;
     this.latestAbort = { cause, reason, requestedBy, atMs: this.host.clock.nowMs() };
+    if (!isFirst) return;
     (this.controller ??= new AbortController()).abort(reason);
+    this.onAbort?.(reason);
   }
 
   /** From now on, its result and its ack are ignored. */
@@ -240,9 +248,13 @@ export interface HandlerDelivery {
   waitsFor?: string | undefined;
   /** Set by the version gate if the run fails, for the retry record. */
   versionName?: string | undefined;
-  /** Created on first use. */
+  /** Created on first use, since that is slow. The gates use `abortReason` and `onAbort` instead. */
   readonly signal: AbortSignal;
-  /** Set by the context, since the gates read the signal too. */
+  /** The signal's reason, once it has aborted. */
+  readonly abortReason?: StanError | undefined;
+  /** Called when the signal aborts. Set by the gate while its handler runs. */
+  onAbort?: ((reason: StanError) => void) | undefined;
+  /** Set by the context, when the handler reads the signal. */
   isSignalRead?: boolean;
   readonly abortedBy?: AbortCause | undefined;
   /** True if it was given up because an operator has dead-lettered the event. Its result and its ack are then ignored. */

@@ -118,27 +118,24 @@ export class Gates {
 
   private withWaitTracking(handler: GatedHandler): GatedHandler {
     const run: GatedHandler['run'] = async (data, delivery, transaction) => {
-      const { signal } = delivery;
+      const { abortReason } = delivery;
       // No handler is running, so the store need not wait for one.
-      if (isUnfinished(signal.reason)) throw withRunningHandler(signal.reason, Promise.resolve());
-      signal.throwIfAborted();
+      if (isUnfinished(abortReason)) throw withRunningHandler(abortReason, Promise.resolve());
+      if (abortReason !== undefined) throw abortReason;
       delivery.waitsFor = undefined;
       this.connections.serve();
-      let onAbort = (): void => undefined;
       try {
         await new Promise<void>((resolve, reject) => {
           const running = handler.run(data, delivery, transaction);
           running.then(resolve, reject);
           // For this error `runTransaction()` rolls back at once, and the handler's later writes fail.
-          onAbort = () => {
-            const error = toRollbackError(signal.reason);
+          delivery.onAbort = (reason) => {
+            const error = toRollbackError(reason);
             if (isUnfinished(error)) reject(withRunningHandler(error, running));
           };
-          signal.addEventListener('abort', onAbort);
         });
       } finally {
-        // The store repeats a run after a conflict, with the same signal.
-        signal.removeEventListener('abort', onAbort);
+        delivery.onAbort = undefined;
         delivery.waitsFor = 'the event store to end its transaction';
       }
     };

@@ -1,4 +1,3 @@
-import { getEventListeners } from 'node:events';
 import { afterEach, describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
@@ -107,12 +106,14 @@ class Orders {
     afterEachTest.push(this.counting);
   }
 
-  handle(key: string, version: number, signal = new AbortController().signal): Promise<'skipped' | undefined> {
+  handle(key: string, version: number): Promise<'skipped' | undefined> {
     const data = [key, version] as const;
     const delivery: HandlerDelivery = {
       message: this.createMessage(data, 0),
       source: { kind: 'delivered' },
-      signal,
+      get signal(): AbortSignal {
+        throw new Error('a gate has read the signal, which creates an AbortController for each event');
+      },
       ack: () => void this.acked.push(data.join('.')),
       isSettled: () => false,
     };
@@ -669,8 +670,6 @@ describe('the sweeper', () => {
   });
 });
 
-it('a run leaves no listener on its signal, which the repeats after conflicts share', async () => {
-  const { signal } = new AbortController();
-  await new Orders().handle('a', 0, signal);
-  expect(getEventListeners(signal, 'abort')).toEqual([]);
+it('a gate runs its handler without creating a signal', async () => {
+  await expect(new Orders().handle('a', 0)).resolves.toBeUndefined();
 });
