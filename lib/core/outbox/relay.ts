@@ -19,6 +19,9 @@ const renewBelowMs = (leaseMs * 2) / 3;
 /** The interval of rounds while some instance holds the lease, or a transaction with events is open. */
 const pollMs = 25;
 const minRestMs = 5;
+/** The shortest rest after a round that has read `busyRoundEvents` or more, and left none behind. */
+const busyRestMs = 50;
+const busyRoundEvents = 10;
 /** A transaction that stays open for longer is left to the sweep interval. */
 const maxWatchMs = 60_000;
 
@@ -261,7 +264,8 @@ export class OutboxRelay {
       // Most transactions end right after their last add(), so the interval starts small and doubles.
       else if (this.lease === 'free') this.wake(Math.min(pollMs, now - addedAtMs + 1));
     }
-    this.rest = { fromMs: now, ms: result === undefined ? retryMs : getRestMs(result) };
+    const isBehind = this.hasBacklog || this.hasDueEvents;
+    this.rest = { fromMs: now, ms: result === undefined ? retryMs : getRestMs(result, isBehind) };
     this.wake(result?.lease === 'free' ? this.setup.sweepMs : pollMs);
     if (this.queues.hasRetries) this.wake(retryMs);
     this.endRest();
@@ -328,9 +332,10 @@ const idle: RoundResult = { lease: 'free', events: [], hasWork: false };
 /**
  * The relay rests for as long as the round took, which caps its load on the database. A round with several events is
  * slow mostly because the process is busy, so a quarter of that is enough, but at least `pollMs`: concurrent commits then share
- * the next round.
+ * the next round. While it keeps up with a high rate, the minimum is `busyRestMs`, since rounds take CPU time from the handlers.
  */
-function getRestMs({ events, tookMs }: FinishedRound): number {
-  const restMs = events.length > 1 ? Math.max(pollMs, tookMs / 4) : Math.max(minRestMs, tookMs);
+function getRestMs({ events, tookMs }: FinishedRound, isBehind: boolean): number {
+  const collectMs = events.length >= busyRoundEvents && !isBehind ? busyRestMs : pollMs;
+  const restMs = events.length > 1 ? Math.max(collectMs, tookMs / 4) : Math.max(minRestMs, tookMs);
   return Math.min(restMs, leaseMs / 10);
 }

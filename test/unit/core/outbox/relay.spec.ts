@@ -99,7 +99,7 @@ describe('the outbox relay', () => {
     expect(sent).toEqual(['a']);
   });
 
-  it('collects the commits of 25 ms in one round under sustained load', async () => {
+  it('collects the commits of 50 ms in one round under sustained load', async () => {
     const { clock, sent, inFlight, counts, startRelay, add } = createFixture();
     const relay = startRelay();
     for (let ms = 0; ms < 500; ms += 1) {
@@ -109,7 +109,7 @@ describe('the outbox relay', () => {
       for (const { done } of inFlight.splice(0)) done();
     }
     expect(sent.length).toBeGreaterThanOrEqual(450);
-    expect(counts.rounds).toBeLessThan(25);
+    expect(counts.rounds).toBeLessThan(13);
   });
 
   it('does not rest after a round that has deleted half a window but read little', async () => {
@@ -138,19 +138,21 @@ describe('the outbox relay', () => {
   });
 
   it.each([
-    [1, 200],
-    [2, 50],
-  ])('rests after a round of 200 ms with %i events for %i ms', async (eventCount, restMs) => {
+    [200, 1, 200],
+    [200, 2, 50],
+    [20, 9, 25],
+    [20, 10, 50],
+  ])('rests after a round of %i ms with %i events for %i ms', async (tookMs, eventCount, restMs) => {
     const { clock, table, counts, startRelay, add } = createFixture();
     for (let n = 0; n < eventCount; n += 1) await add(String(n));
     startRelay((work) =>
       table.round(async (round) => {
         const result = await work(round);
-        await new Promise<void>((resolve) => clock.after(200, resolve));
+        await new Promise<void>((resolve) => clock.after(tookMs, resolve));
         return result;
       }),
     );
-    await clock.advance(200);
+    await clock.advance(tookMs);
     await clock.advance(restMs - 1);
     expect(counts.rounds).toBe(1);
     await clock.advance(1);
