@@ -1,3 +1,5 @@
+import type { Writable } from 'node:stream';
+
 import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
 import type { ConnectionGuard } from './connection-guard.js';
 import { toDatabaseError } from './database-error.js';
@@ -70,9 +72,15 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
     const last =
       this.flushed === undefined && this.deferred !== undefined && toWriteStatement(this.deferred, 'atCommit');
     // The write takes locks, and a deferred foreign key must not wait for a row while they are held.
-    const writes = last === false ? [] : [this.client.query('SET CONSTRAINTS ALL IMMEDIATE'), this.write(last)];
+    const [writes, committed] = inOneWrite(
+      this.client,
+      () =>
+        [
+          last === false ? [] : [this.client.query('SET CONSTRAINTS ALL IMMEDIATE'), this.write(last)],
+          this.client.query('COMMIT'),
+        ] as const,
+    );
     this.flushed = Promise.resolve();
-    const committed = this.client.query('COMMIT');
     // A ROLLBACK must not be pipelined behind the COMMIT, after which a pooler gives the connection to another client.
     for (const outcome of await Promise.allSettled([...writes, committed]))
       if (outcome.status === 'rejected') throw outcome.reason;
@@ -88,11 +96,14 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
   }
 
   private send(args: unknown[]): unknown {
-    if (this.deferred === undefined || this.flushed !== undefined) return this.query(args);
+    const { deferred } = this;
+    if (deferred === undefined || this.flushed !== undefined) return this.query(args);
     this.isDeferring = false;
-    this.flushed = this.write(toWriteStatement(this.deferred, 'now'));
-    this.flushed.catch(() => undefined);
-    return this.query(args, this.flushed);
+    return inOneWrite(this.client, () => {
+      this.flushed = this.write(toWriteStatement(deferred, 'now'));
+      this.flushed.catch(() => undefined);
+      return this.query(args, this.flushed);
+    });
   }
 
   private write(statement: Statement): Promise<unknown> {
@@ -113,6 +124,18 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
       if (result !== undefined) this.unconfirmed -= 1;
       return result;
     });
+  }
+}
+
+/** Sends the statements that `send` starts synchronously in one socket write. pg would make one for each. */
+export function inOneWrite<T>(client: object, send: () => T): T {
+  // pg-native has no stream, and a custom one may lack these methods.
+  const stream = (client as { readonly connection?: { readonly stream?: Partial<Writable> } }).connection?.stream;
+  stream?.cork?.();
+  try {
+    return send();
+  } finally {
+    stream?.uncork?.();
   }
 }
 

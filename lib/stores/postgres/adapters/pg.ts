@@ -2,7 +2,7 @@ import { isUnfinished } from '../../../core/errors/delivery.js';
 import { readOptionGroup } from '../../../core/options/read-options.js';
 import { Expect } from '../../../core/options/rules.js';
 import type { ConnectionGuard } from '../connection-guard.js';
-import { begin, PipelinedTransaction } from '../pipelining.js';
+import { begin, inOneWrite, PipelinedTransaction } from '../pipelining.js';
 import { ignorePoolErrors } from '../pool-guards.js';
 import { releasePgClient, wrapPgPool } from '../pools.js';
 import { scopeClient } from '../scoped-client.js';
@@ -34,11 +34,11 @@ export function fromPg<Client extends PgClientLike>(
     // Without a listener, the process would crash if Postgres closed the connection between two statements.
     client.on?.('error', markBroken);
     try {
-      const pipeline = Reflect.get(client, 'pipeline') === true ? new PipelinedTransaction(client, toQuery) : undefined;
-      if (pipeline === undefined) await client.query(begin);
-      const result = await steps(
-        pipeline?.scope(guard, pool, members) ?? scopeClient(client, guard, { pool }, members),
-      );
+      const isPipelined = Reflect.get(client, 'pipeline') === true;
+      if (!isPipelined) await client.query(begin);
+      const result = await (isPipelined
+        ? inOneWrite(client, () => steps(new PipelinedTransaction(client, toQuery).scope(guard, pool, members)))
+        : steps(scopeClient(client, guard, { pool }, members)));
       await guard.send(['COMMIT']);
       return result;
     } catch (error) {
