@@ -1,5 +1,5 @@
 import pg from 'pg';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { PostgresEventStore, fromPg, fromTypeOrm } from '../../lib/stores/postgres/index.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { createLibraries } from '../support/postgres/adapters.js';
@@ -240,23 +240,82 @@ describe('the option prepare of fromPg()', () => {
   });
 });
 
+describe('a pipelined transaction', () => {
+  it.each([
+    ['before', 3],
+    ['after', 4],
+  ])('whose handler queries %s adding an event takes %i socket writes', async (order, count) => {
+    const { store, outbox, pool } = await open();
+    const client = await pool.connect();
+    const writes = ['_write', '_writev'].map((method) => vi.spyOn(client.connection.stream, method));
+    client.release();
+    await store.transaction(async (tx) => {
+      await store.recordInbox(tx, 'orders', 'a', 0);
+      await tx.query('SELECT 1');
+      await outbox.add(tx, createEvent('a'));
+      if (order === 'after') await tx.query('SELECT 1');
+    });
+    expect(writes.flatMap(({ mock }) => mock.calls)).toHaveLength(count);
+  });
+});
+
 describe('fromTypeOrm()', () => {
   it('sets the isolation level only if it is not the default, and commits at no other level', async () => {
-    const dataSource = await createLibraries(cleanUpAfterTest).createDataSource(postgres.url, { max: 1 });
-    const statements: string[] = [];
-    dataSource.subscribers.push({ beforeQuery: ({ query }) => void statements.push(query.split(' ')[0]) });
-    const store = new PostgresEventStore(fromTypeOrm(dataSource));
+    const { dataSource, store, statements } = await openTypeOrm();
     const readLevel = () =>
       store.transaction((tx) => tx.query(`SELECT current_setting('transaction_isolation') AS level`));
-    await readLevel();
-    statements.length = 0;
     expect(await readLevel()).toEqual([{ level: 'read committed' }]);
     expect(statements).toEqual(['START', 'SELECT', 'SHOW', 'COMMIT']);
     await dataSource.query(`SET default_transaction_isolation = 'serializable'`);
     expect(store.isConflict(await readLevel().catch((error: unknown) => error))).toBe(true);
     expect(await readLevel()).toEqual([{ level: 'read committed' }]);
   });
+
+  it('reads the isolation level with the record of an event, and commits at no other level', async () => {
+    const { dataSource, store, statements, handle } = await openTypeOrm();
+    await handle('a');
+    expect(statements).toEqual(['START', 'INSERT', 'COMMIT']);
+    await dataSource.query(`SET default_transaction_isolation = 'repeatable read'`);
+    statements.length = 0;
+    expect(store.isConflict(await handle('b').catch((error: unknown) => error))).toBe(true);
+    await handle('b');
+    expect(statements).toEqual(['START', 'INSERT', 'ROLLBACK', 'START', 'SET', 'INSERT', 'COMMIT']);
+  });
+
+  it('commits after a statement that is not awaited, and after the one that follows it', async () => {
+    const { statements, handle } = await openTypeOrm();
+    const save = async (tx) => {
+      // As TypeORM's save() does before it loads the row.
+      for (let tick = 0; tick < 100; tick += 1) await Promise.resolve();
+      await tx.query('SELECT pg_sleep(0.05)');
+      await tx.query('VALUES (1)');
+    };
+    await handle('a', (tx) => void save(tx));
+    expect(statements).toEqual(['START', 'INSERT', 'SELECT', 'SHOW', 'VALUES', 'COMMIT']);
+  });
+
+  it.each(['SELECT 1 / 0', 'SELECT 1; ROLLBACK'])('sends no COMMIT after the handler has sent %s', async (text) => {
+    const { statements, handle } = await openTypeOrm();
+    await expect(handle('a', (tx) => tx.query(text).catch(() => undefined))).rejects.toThrow();
+    expect(statements).not.toContain('COMMIT');
+  });
 });
+
+/** A store on a pool of one connection, whose isolation level is known. `statements` has the first word of each. */
+async function openTypeOrm() {
+  const dataSource = await createLibraries(cleanUpAfterTest).createDataSource(postgres.url, { max: 1 });
+  const store = new PostgresEventStore(fromTypeOrm(dataSource), { schema: postgres.schema() });
+  await store.prepare();
+  await store.transaction(async () => undefined);
+  const statements: string[] = [];
+  dataSource.subscribers.push({ beforeQuery: ({ query }) => void statements.push(query.split(' ')[0]) });
+  const handle = (id: string, work = (_tx): unknown => undefined) =>
+    store.transaction(async (tx) => {
+      await store.recordInbox(tx, 'orders', id, 0);
+      await work(tx);
+    });
+  return { dataSource, store, statements, handle };
+}
 
 /** An outbox on a pool of one connection. `sent` has the first word of each statement, with "+" if it was pipelined. */
 async function open(options = {}) {

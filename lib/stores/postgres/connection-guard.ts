@@ -10,6 +10,8 @@ import { getStatementText, respondWith } from './query-arguments.js';
 export class ConnectionGuard {
   /** Known once the store has written a record. */
   transactionId: string | undefined;
+  /** The session's `default_transaction_isolation`, read together with `transactionId`. */
+  defaultIsolation: string | undefined;
   /** The work has sent a COMMIT of its own, which succeeded. */
   isCommittedByWork = false;
   /** Set when the transaction can no longer commit. */
@@ -37,6 +39,12 @@ export class ConnectionGuard {
   get seesEnd(): boolean {
     const status = this.transactionId === undefined ? undefined : this.connection?.client.getTransactionStatus?.();
     return this.isAttached && status !== 'I';
+  }
+
+  /** Whether the transaction is known to be open, and all of its statements to have succeeded. */
+  get isReadyToCommit(): boolean {
+    const { connection } = this;
+    return connection?.areAllConfirmed?.() === true && connection.client.getTransactionStatus?.() === 'T';
   }
 
   get isCommitted(): boolean {
@@ -153,6 +161,8 @@ export interface GuardedConnection {
   /** These replace the plain statements. */
   commit?(): Promise<unknown>;
   rollBack?(): Promise<unknown>;
+  /** False while a statement is running or queued, and after one has failed. */
+  areAllConfirmed?(): boolean;
   /** Stops passing the client's statements to the guard. */
   detach?(): void;
 }

@@ -87,12 +87,18 @@ export class TrackedWrites {
 
   add(id: string, undo: Statement): void {
     this.id = id;
-    if (this.guard !== undefined) this.guard.transactionId ??= id.split(' ')[0];
+    if (this.guard !== undefined) {
+      const [transaction, , ...level] = id.split(' ');
+      this.guard.transactionId ??= transaction;
+      this.guard.defaultIsolation ??= level.join(' ');
+    }
     this.undo.push(undo);
   }
 }
 
 /**
  * The last column of each statement that is tracked. It includes the backend's pid, since transaction ids repeat after a failover.
+ * The default isolation level follows, which saves `fromTypeOrm()` a statement.
  */
-export const transactionId = "concat(txid_current(), ' ', pg_backend_pid()) AS transaction_id";
+export const transactionId =
+  "concat_ws(' ', txid_current(), pg_backend_pid(), current_setting('default_transaction_isolation')) AS transaction_id";

@@ -47,7 +47,7 @@ export interface Library<Tx> {
   begin<T>(steps: (tx: Tx) => Promise<T>, guard: ConnectionGuard): Promise<T>;
   readonly query: StanSql<Tx>['query'];
   /** Replaces the statement before the commit. */
-  readonly check?: (tx: Tx) => Promise<unknown> | undefined;
+  readonly check?: (tx: Tx, guard: ConnectionGuard) => Promise<unknown> | undefined;
   /** What `query` takes as `tx` for a statement outside of a transaction. Only needed if the pool may be unknown. */
   readonly outside?: Tx | undefined;
   /** Whether a given-up handler's writes would go to another connection once the library has ended the transaction. */
@@ -108,7 +108,7 @@ class PostgresGuard<Tx> implements TransactionGuard<Tx> {
   private async check(tx: Tx): Promise<void> {
     const { check, query, outside } = this.library;
     const id = this.guard.seesEnd ? undefined : this.guard.transactionId;
-    if (check !== undefined) await check(tx);
+    if (check !== undefined) await check(tx, this.guard);
     else if (id === undefined) await query(tx, 'SELECT 1 AS sound', []);
     if (id === undefined) return;
     // The round trip is better spent after the COMMIT, where no statement can come between.

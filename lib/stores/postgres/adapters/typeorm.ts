@@ -1,3 +1,5 @@
+import { setImmediate } from '../../../core/util/clock.js';
+import type { ConnectionGuard } from '../connection-guard.js';
 import { DatabaseError, serializationFailure } from '../database-error.js';
 import { guardPgPool } from '../pool-guards.js';
 import { wrapPgPool } from '../pools.js';
@@ -29,9 +31,8 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
     const usesDefault = isDefault === true && getPool() !== undefined && source.options?.isolationLevel === undefined;
     const begin: typeof source.transaction = (steps) =>
       usesDefault ? source.transaction(steps) : dataSource.transaction('READ COMMITTED', steps);
-    const check = async (manager: Manager): Promise<void> => {
-      const [row] = await query(manager, 'SHOW default_transaction_isolation', []);
-      if (row?.['default_transaction_isolation'] === 'read committed') return void (isDefault ??= true);
+    const check = async (manager: Manager, guard: ConnectionGuard): Promise<void> => {
+      if ((await readDefaultIsolation(manager, guard)) === 'read committed') return void (isDefault ??= true);
       isDefault = false;
       // As a conflict, an event's transaction is repeated at once.
       if (usesDefault)
@@ -40,6 +41,20 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
     return transact({ begin, query, check }, work);
   };
   return createAdapter(getPool, { transaction, query });
+}
+
+/**
+ * Takes the level that came with the store's record, unless a statement has failed or is still running. The round trip of SHOW
+ * then reveals an aborted transaction, and lets the running statement's successor precede the COMMIT.
+ */
+async function readDefaultIsolation(manager: TypeOrmManagerLike, guard: ConnectionGuard): Promise<unknown> {
+  if (guard.defaultIsolation !== undefined) {
+    // A statement that the handler has not awaited may still be on its way through TypeORM.
+    await new Promise((resolve) => setImmediate(resolve));
+    if (guard.isReadyToCommit) return guard.defaultIsolation;
+  }
+  const [row] = toTypeOrmRows(await manager.query('SHOW default_transaction_isolation', []));
+  return row?.['default_transaction_isolation'];
 }
 
 /** TypeORM returns `[rows, count]` for UPDATE and DELETE. */
