@@ -78,7 +78,7 @@ export class RetryRecords {
     const { clock, handlerName, warn } = this.setup;
     if (clock.nowMs() - this.warnedAtMs < warningIntervalMs) return;
     this.warnedAtMs = clock.nowMs();
-    const effect = 'so failed events may be missing from "retries list" and get extra attempts';
+    const effect = 'so failed events may be missing from "retries list" and get extra deliveries';
     warn(`${handlerName}: a retry record cannot be ${action}, ${effect}: ${errorText(cause, 300)}`);
   }
 }

@@ -70,8 +70,8 @@ export const ownStreams: Readonly<Record<StreamPurpose, OwnStream>> = {
     options: ['replicas', 'maxBytes'],
     // About 80,000 retry records.
     small: { max_bytes: 64 * mebibyte },
-    loss: 'handlers with perSecond stop, and failed events get extra attempts',
-    expiry: 'events with a longer backoff get extra attempts',
+    loss: 'handlers with perSecond stop, and failed events get extra deliveries',
+    expiry: 'events with a longer backoff get extra deliveries',
     rejects: 'new retry records',
   },
   delayed: {
