@@ -72,14 +72,10 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
     const last =
       this.flushed === undefined && this.deferred !== undefined && toWriteStatement(this.deferred, 'atCommit');
     // The write takes locks, and a deferred foreign key must not wait for a row while they are held.
-    const [writes, committed] = inOneWrite(
-      this.client,
-      () =>
-        [
-          last === false ? [] : [this.client.query('SET CONSTRAINTS ALL IMMEDIATE'), this.write(last)],
-          this.client.query('COMMIT'),
-        ] as const,
-    );
+    const { writes, committed } = inOneWrite(this.client, () => ({
+      writes: last === false ? [] : [this.client.query('SET CONSTRAINTS ALL IMMEDIATE'), this.write(last)],
+      committed: this.client.query('COMMIT'),
+    }));
     this.flushed = Promise.resolve();
     // A ROLLBACK must not be pipelined behind the COMMIT, after which a pooler gives the connection to another client.
     for (const outcome of await Promise.allSettled([...writes, committed]))
