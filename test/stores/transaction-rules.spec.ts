@@ -2,11 +2,11 @@ import { EventEmitter } from 'node:events';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import { UnfinishedHandlerError } from 'nestjs-stan';
-import { PostgresEventStore, fromDrizzle, fromPg, fromPrisma, fromTypeOrm } from 'nestjs-stan/postgres';
+import { PostgresEventStore, fromDrizzle, fromKnex, fromPg, fromPrisma, fromTypeOrm } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import pg from 'pg';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { withRunningHandler } from '../../lib/core/errors/delivery.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { createLibraries } from '../support/postgres/adapters.js';
@@ -131,6 +131,22 @@ it.each(['TypeORM', 'Kysely'])(
     expect(await read()).toEqual([]);
   },
 );
+
+it('sees a COMMIT to which a tracing tool has appended a comment', async () => {
+  const db = knex({ client: 'pg', connection: postgres.url });
+  cleanUpAfterTest(() => db.destroy());
+  const { sql, insert, read } = await createTable(fromKnex(db));
+  // As sqlcommenter does.
+  const prototype = knex.Client.prototype;
+  const { query } = prototype;
+  const commented = vi.spyOn(prototype, 'query').mockImplementation(function (connection, statement) {
+    const parts = typeof statement === 'string' ? { sql: statement } : statement;
+    return query.call(this, connection, { ...parts, sql: `${parts.sql} /*route='%2F*'*/` });
+  });
+  cleanUpAfterTest(() => commented.mockRestore());
+  await sql.transaction((tx) => insert(tx, 1));
+  expect(await read()).toEqual([1]);
+});
 
 it("rejects with Prisma's own error if Prisma has rolled back at its timeout", async () => {
   const pool = libraries.createPool(postgres.url);

@@ -186,7 +186,8 @@ function refuse(args: unknown[], message: string): unknown {
   return respondWith(args, () => Promise.reject(new DatabaseError(message, failedTransaction)));
 }
 
-const commitPattern = /^\s*(commit|end)(\s+(work|transaction))?[\s;]*$/i;
+/** Tools such as sqlcommenter append a comment to every statement. */
+const commitPattern = /^\s*(commit|end)(\s+(work|transaction))?([\s;]|\/\*((?!\*\/).)*\*\/)*$/is;
 /** Not `ROLLBACK TO SAVEPOINT`. */
 const rollbackPattern = /^\s*(rollback|abort)\b(?!(\s+(work|transaction))?\s+to\b)/i;
 
