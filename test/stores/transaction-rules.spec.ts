@@ -1,6 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
+import type { Knex } from 'knex';
 import { UnfinishedHandlerError } from 'nestjs-stan';
 import { PostgresEventStore, fromDrizzle, fromKnex, fromPg, fromPrisma, fromTypeOrm } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';
@@ -146,6 +147,16 @@ it('sees a COMMIT to which a tracing tool has appended a comment', async () => {
   cleanUpAfterTest(() => commented.mockRestore());
   await sql.transaction((tx) => insert(tx, 1));
   expect(await read()).toEqual([1]);
+});
+
+it("rejects with the error that the work has passed to Knex's rollback()", async () => {
+  const { sql, insert, read } = await createTable(await adapters.Knex(postgres.url));
+  const run = sql.transaction(async (trx: Knex.Transaction) => {
+    await insert(trx, 1);
+    await trx.rollback(failure);
+  });
+  await expect(run).rejects.toBe(failure);
+  expect(await read()).toEqual([]);
 });
 
 it("rejects with Prisma's own error if Prisma has rolled back at its timeout", async () => {

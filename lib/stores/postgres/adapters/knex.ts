@@ -1,3 +1,4 @@
+import { TransactionRolledBackError } from '../../../core/errors/stores-and-tools.js';
 import { wrapKnexPool } from '../pools.js';
 import { createAdapter } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
@@ -13,9 +14,19 @@ export function fromKnex<Tx extends KnexTransactionLike>(knex: KnexLike<Tx>): St
     const result = await tx.raw(text.replace(/\$(\d+)/g, ':v$1'), named as never);
     return (result as { rows: readonly SqlRow[] }).rows;
   };
-  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
-    knex.transaction(steps, { isolationLevel: 'read committed' });
-  return createAdapter(() => wrapKnexPool(knex), { transaction: (work) => transact({ begin, query }, work), query });
+  const transaction = async <T>(work: (tx: Tx) => Promise<T>): Promise<T> => {
+    let begun: Promise<unknown> | undefined;
+    const begin = <R>(steps: (tx: Tx) => Promise<R>): Promise<R> =>
+      (begun = knex.transaction(steps, { isolationLevel: 'read committed' }));
+    try {
+      return await transact({ begin, query }, work);
+    } catch (error) {
+      // After `trx.rollback(cause)`, Knex rejects with that cause, which says more.
+      if (error instanceof TransactionRolledBackError) await begun;
+      throw error;
+    }
+  };
+  return createAdapter(() => wrapKnexPool(knex), { transaction, query });
 }
 
 /** @publicApi */
