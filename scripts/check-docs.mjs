@@ -1,5 +1,5 @@
-// Checks the Markdown: relative links resolve, in the installed package too; every `npm run x` exists; and every protocol
-// rule that code or tests cite is in docs/reference/protocol.md.
+// Checks the Markdown: relative links resolve, in the installed package too, and so do the pages that lib/ names; every
+// `npm run x` exists; and every protocol rule that code or tests cite is in docs/reference/protocol.md, with its evidence.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
@@ -38,15 +38,26 @@ for (const page of pages) {
   }
 }
 
-const rules = new Set(
-  [
-    ...readFileSync(join(root, 'docs/reference/protocol.md'), 'utf8').matchAll(/\*\*\[((?:STAN|JS)-[A-Z]+-\d+)\]\*\*/g),
-  ].map(([, id]) => id),
-);
+const rules = new Set();
+const protocol = readFileSync(join(root, 'docs/reference/protocol.md'), 'utf8');
+for (const [, id, evidence] of protocol.matchAll(
+  /\*\*\[((?:STAN|JS)-[A-Z]+-\d+)\]\*\*[^]*?(?:\n\n(<!-- Evidence: \S)?|$)/g,
+)) {
+  rules.add(id);
+  if (!evidence) problems.push(`docs/reference/protocol.md: [${id}] is not followed by <!-- Evidence: … -->`);
+}
 const citing = [...['lib', 'test', 'sample-app', 'bench'].flatMap((folder) => list(folder, '.ts')), ...pages];
 for (const file of citing) {
   for (const [, id] of readFileSync(join(root, file), 'utf8').matchAll(/\[((?:STAN|JS)-[A-Z]+-\d+)\]/g)) {
     if (!rules.has(id)) problems.push(`${file}: cites [${id}], which docs/reference/protocol.md does not have`);
+  }
+}
+
+for (const file of list('lib', '.ts')) {
+  const links = readFileSync(join(root, file), 'utf8').matchAll(/(?<![\w/])(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g);
+  for (const [link, page, anchor] of links) {
+    if (!existsSync(join(root, page)) || (anchor && !anchorsOf(page).has(anchor)))
+      problems.push(`${file}: names ${link}, which is not there`);
   }
 }
 

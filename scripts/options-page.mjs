@@ -36,6 +36,7 @@ const otherSections = {
   'fromPrisma()': { PrismaTransactionOptions: '' },
   StanBatch: { StanBatchOptions: '' },
   '@StanCron': { StanCronOptions: '' },
+  RetryLaterException: { RetryLaterOptions: '' },
   'defineEvents()': { ContractOptions: '' },
   'defineRequests()': { RequestHandlerOptions: '' },
   'server.pause()': { PauseOptions: '' },
@@ -62,18 +63,17 @@ const unlistedTypes = /^(Resolved|Broadcast|DurableQueue|ContractHandler|WaitFor
 const explainedElsewhere = {
   service:
     "The service's name, which [sets the defaults](../guide/configuration.md#defaults): 1 to 64 letters, digits, `_` and `-`.",
-
   contract: 'What the service may publish, from [`defineEvents()`](../guide/typed-events.md).',
   drainTimeoutMs: 'The time limit of a [graceful shutdown](../guide/shutdown.md). Keep it above the slowest handler.',
   serializer: 'Encodes [payloads](messages.md#payloads), sync or async; JSON by default.',
-  rateLimiters: '[Named limiters](../guide/rate-limits.md#other-quotas). The name is also the key in their store.',
+  rateLimiters: '[Named limiters](../guide/rate-limits.md#other-quotas). Each limiter stores its quota under its name.',
   control:
     'The subject that [stores pauses](../operations/cli.md#pause-and-resume), by default `<service>:control`. Nothing else may use it.',
   answerRequests:
     '[Replies to requests](../guide/request-reply.md). Without it, a `@MessagePattern` that names no other transport fails the start.',
   backoffMs:
     'The [delays between deliveries](../guide/failures.md#backoff). Needs JetStream and a durable queue group, and excludes `lane`, `singleActive` and `maxInFlight: 1`.',
-  lane: "Returns an event's [ordering key](../consistency/ordering.md#lanes): 1 to 200 characters, or `undefined` for none.",
+  lane: "Returns the name of an event's [lane](../consistency/ordering.md#lanes): 1 to 200 characters or an integer; `null` or `undefined` for none. In each instance, the events of a lane run one at a time, in stored order.",
   rateLimit:
     "[`{ perSecond }`, or a name in `rateLimiters`](../guide/rate-limits.md). An event waits for its point before any transaction starts. Excludes `ackMode: 'onDelivery'`.",
   maxInFlight:
@@ -89,12 +89,12 @@ const explainedElsewhere = {
   'stream.maxBytes': 'Beyond this size, including headers, the oldest events are dropped.',
   stream: 'The settings of created streams, [with exceptions](jetstream.md#the-streams-of-a-service).',
   domain: 'The [JetStream domain](jetstream.md#leaf-nodes-and-accounts), one token of a subject.',
-  stores: 'The event stores of the services.',
-  sparesOutages: 'Keeps an [outage](failures.md#outages) from producing dead letters.',
+  sparesOutages:
+    'While failures look like an [outage](failures.md#outages), events are redelivered past `maxDeliveries` instead of becoming dead letters.',
   isOutage:
     'Overrides [what counts as an outage](failures.md#recognizing-an-outage), unless it returns `undefined` or throws.',
   singleActive:
-    'Extends the order of `lane` [to all instances](../consistency/ordering.md#ordering-across-instances). Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
+    'Lets only one instance handle events while the others [stand by](delivery.md#singleactive), which extends the order of `lane` to the whole service. Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
   id: 'The [event id](../guide/publishing.md#event-id-key-and-headers), a non-empty string.',
   delayMs: '[Delays the event](../guide/delayed-events.md). Not with `at`.',
   at: 'Like `delayMs`, with a date.',
@@ -111,7 +111,8 @@ const explainedElsewhere = {
 
 const introductions = {
   'Handler options': '`false` turns an option off.',
-  Retries: 'In-process retries of a failed delivery last as long as a quarter of its ack wait remains.',
+  Retries:
+    'A failed run is repeated within its delivery, after a delay. If that delay would take more than three quarters of the remaining ack wait, the event waits for its redelivery instead.',
   StanBroker: 'The API documentation of `StanBrokerOptions` describes these options, shown here with their defaults:',
   'Event stores': '`schema` and `migrate` are for Postgres, `prefix` and `lockWaitMs` for MongoDB.',
   StanAdmin:
@@ -178,6 +179,8 @@ function describeSection(heading, types, format) {
       if (!byName.has(name)) byName.set(name, readOption(name, property));
     }
   }
+  const undescribed = [...byName.values()].find(({ description }) => description === '');
+  if (undescribed && format !== formatNames) throw new Error(`${heading}: ${undescribed.name} has no docstring`);
   const common = format === formatHeadings ? Object.values(commonOptions).flat() : [];
   const rank = ({ name }) => (common.includes(name) ? common.indexOf(name) : common.length);
   const entries = [...byName.values()].sort((left, right) => rank(left) - rank(right));

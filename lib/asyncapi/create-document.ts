@@ -31,6 +31,7 @@ export async function createAsyncApiDocument(
  * @publicApi
  */
 export interface AsyncApiOptions {
+  /** The `title` and `version` of the document, and an optional `description`. */
   readonly info: { readonly title: string; readonly version: string; readonly description?: string };
   /** The `servers` object of AsyncAPI 3. */
   readonly servers?: Readonly<

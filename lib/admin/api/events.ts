@@ -10,7 +10,7 @@ export interface EventQuery extends PageQuery {
   readonly subject: string;
   /** The event's id, or the field `id` of its payload. */
   readonly id?: string | undefined;
-  /** The event's ordering key. */
+  /** The event's `key`, as its publisher set it. */
   readonly key?: string | undefined;
   /** A field of the payload, such as `ticketId=42` or `user.name=Ann`. */
   readonly where?: string | undefined;

@@ -18,7 +18,9 @@ export interface StanAdminOptions extends Partial<
    * @defaultValue 10000
    */
   readonly timeoutMs?: number | undefined;
+  /** Bounds the time and size of each call. Set it if you serve the results over HTTP. */
   readonly limits?: StanAdminLimits | undefined;
+  /** Hides secrets in payloads and headers before they are searched or returned. By default nothing is hidden. */
   readonly redact?: StanAdminRedaction | undefined;
   /** Receives progress messages, such as a lost connection. */
   readonly log?: ((message: string) => void) | undefined;
@@ -56,5 +58,6 @@ export interface StanAdminLimits {
 export interface StanAdminRedaction {
   /** Returns the payload to show, or `undefined` to hide it. */
   payload(data: Buffer): Buffer | undefined;
+  /** Returns the headers to show. */
   headers(headers: Readonly<Record<string, string>>): Readonly<Record<string, string>>;
 }

@@ -49,7 +49,7 @@ function describeUnserved(snapshot: Snapshot, state: 'stopped' | undefined, caus
 
 const renameAdvice =
   'start the service; if it was renamed, run it under this name until they are published, or move them as ' +
-  'docs/consistency/outbox.md describes';
+  'docs/reference/outbox.md#renaming-a-service describes';
 
 /** The URL is left out because it may contain a password. */
 function withListCommand(

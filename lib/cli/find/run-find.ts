@@ -32,7 +32,7 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
   )
     .argument('<channel>', 'the subject of the event', toSubject)
     .option('--id <id>', 'its id: the header, or the field "id" of the payload')
-    .option('--key <key>', 'its ordering key')
+    .option('--key <key>', 'the key that it was published with')
     .option('--sequence <number>', 'its sequence', toSequence)
     .option('--where <field=value>', 'a field of the payload, such as ticketId=42 or user.name=Ann')
     .option('--since <duration>', 'search only this recent period, such as 1h', toDuration)

@@ -81,8 +81,8 @@ const legalClientId = /^[a-zA-Z0-9_-]+$/;
  */
 export class StanConnectionOptions {
   /**
-   * The STAN server's cluster id (`-cid`). With a wrong id, connecting times out. Required for STAN; JetStream ignores
-   * it.
+   * The STAN server's cluster id (`-cid`). With a wrong id, connecting times out. JetStream ignores it.
+   * `forRoot()` has a default; a `ServerStan` or `ClientStan` that you create for STAN yourself needs it.
    * With `forRoot()`: `NATS_CLUSTER_ID`, else `'test-cluster'`.
    * Source: nats-streaming-server 0.25.6 server/server.go (DefaultDiscoverPrefix + "." + cluster id).
    */

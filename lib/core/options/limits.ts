@@ -26,20 +26,23 @@ export class RateLimitOptions {
  * @publicApi
  */
 export class PerKeyOptions {
-  /** Returns an event's key from the decoded payload: 1 to 200 characters or an integer; `null` or `undefined` for no limits. */
+  /**
+   * Returns an event's limit key from the decoded payload: 1 to 200 characters or an integer. With `null` or `undefined`,
+   * the event is not limited.
+   */
   @ExpectGiven(keyExpected)
   @Expect(keyExpected, (value) => typeof value === 'function')
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- so that `(event) => event.customerId` compiles
   declare readonly key: (data: any) => string | number | bigint | null | undefined;
   /**
-   * How many events of one key run at once in each instance.
+   * How many events of one limit key run at once in each instance.
    * Unit: count, from 1.
    * @defaultValue no limit
    */
   @ExpectWholeNumber({ min: 1 })
   readonly concurrency?: number;
   /**
-   * How many runs of one key start per second, in all instances together.
+   * How many runs of one limit key start per second, in all instances together.
    * Unit: 0.1 to 1000.
    * @defaultValue no limit
    */

@@ -205,7 +205,7 @@ export class StanSubscriptionOptions {
   @ExpectWholeNumber({ min: 1 })
   readonly concurrency?: number;
   /**
-   * In-process retries; `{}` turns them on with their defaults.
+   * Runs a failed handler again within the same delivery. `{}` turns these in-process retries on with their defaults.
    * With `forRoot()`: `{}`.
    * @defaultValue false
    */
@@ -257,8 +257,9 @@ export class StanSubscriptionOptions {
   @Expect(rateLimitExpected, (value) => value === false || isName(value) || isObject(value))
   readonly rateLimit?: RateLimitOptions | string | false = false;
   /**
-   * Lets keys take turns, each within its own limits, in any order. It changes the defaults to `maxInFlight: 1000` and
-   * `concurrency: 64`, and needs and excludes the same as `backoffMs`.
+   * Gives each limit key, such as a customer, its own limits. Limit keys take turns, and events keep no order. It changes
+   * the defaults to `maxInFlight: 1000` and `concurrency: 64`. Needs JetStream and a durable queue group, and excludes
+   * `lane`, `singleActive` and `maxInFlight: 1`.
    * @defaultValue false
    */
   @ExpectGroupOrFalse(PerKeyOptions, 'an object such as { key, concurrency, perSecond },')
@@ -279,8 +280,8 @@ export class StanSubscriptionOptions {
   @ExpectOneOf(undecodablePolicies)
   readonly onUndecodable?: UndecodablePolicy;
   /**
-   * Returns an event's ordering key from the decoded payload: 1 to 200 characters or an integer; `null` or `undefined` for
-   * none. Within this process, events with the same key run one at a time, in stored order. A failing event blocks its lane.
+   * Returns the name of an event's lane from the decoded payload: 1 to 200 characters or an integer; `null` or `undefined`
+   * for none. Within this process, the events of a lane run one at a time, in stored order. A failing event blocks its lane.
    * @defaultValue false
    */
   @Expect('a function (data) => string | number | undefined, or false', isFunctionOrFalse)

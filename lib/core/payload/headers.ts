@@ -21,7 +21,9 @@ export interface StanEmitOptions {
    */
   readonly id?: string | undefined;
   /**
-   * The ordering key, for consumers that handle the events of one key in order. Limits: a non-empty string.
+   * Names the entity that the event is about, for `context.getKey()` and `find --key`. The outbox publishes events with
+   * the same `key` in order. It does not order handlers: for that, use the handler option `lane`. Limits: a non-empty
+   * string.
    * @throws InvalidHeadersError (STAN_INVALID_HEADERS)
    */
   readonly key?: string | undefined;

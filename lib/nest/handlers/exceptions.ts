@@ -54,13 +54,13 @@ export class RetryLaterException extends RpcException {
  */
 export interface RetryLaterOptions {
   /**
-   * If false, the run uses no step of `backoffMs` or `maxDeliveries`.
+   * If false, this delivery does not count towards `maxDeliveries`, and the event does not advance in `backoffMs`.
    * @defaultValue true
    */
   readonly countsAsAttempt?: boolean | undefined;
   /**
    * If true, this instance starts no other event of the handler until the delay is over, or with `perKey` no other event
-   * of the same key. Use it for an HTTP 429.
+   * of the same limit key. Use it for an HTTP 429.
    * @defaultValue false
    */
   readonly throttle?: boolean | undefined;

@@ -93,6 +93,7 @@ export class Pauses {
  * @publicApi
  */
 export interface PauseOptions {
+  /** The subject to pause, as its handler names it. */
   readonly subject: string;
   /** Resumes the subject automatically after this time. Unit: milliseconds. */
   readonly forMs?: number;

@@ -221,7 +221,7 @@ export interface OpenTelemetryOptions {
    * @defaultValue 'parent'
    */
   readonly link?: 'parent' | 'link';
-  /** @defaultValue the global one */
+  /** Creates the spans. @defaultValue the global one */
   readonly tracerProvider?: TracerProvider;
   /** Metrics are recorded only if this is set. */
   readonly meterProvider?: MeterProvider;

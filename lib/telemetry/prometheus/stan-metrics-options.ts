@@ -27,7 +27,7 @@ export interface StanMetricsOptions {
   readonly lag?: StanMetricsLag;
   /** The outbox whose events are counted at each scrape. */
   readonly outbox?: StanOutbox;
-  /** @defaultValue prom-client's own registry, which /metrics usually shows */
+  /** The registry to which the metrics are added. @defaultValue prom-client's global registry */
   readonly registry?: Registry;
   /**
    * The prefix of every metric name.
