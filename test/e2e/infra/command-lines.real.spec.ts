@@ -11,6 +11,7 @@ import { findRealServer } from '../../support/real-server.js';
 import { eventually, withDeadline } from '../../support/wait.js';
 import { usePostgres } from '../sample-app/database.js';
 import { createServiceDatabases } from '../../../sample-app/playground/shop/service-databases.js';
+import { startInfraCluster } from './jetstream-cluster.js';
 import { getContainer, readCompose } from './manifests.js';
 
 const project = join(import.meta.dirname, '../../..');
@@ -121,6 +122,35 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
     for (const { process: service } of started) service.kill('SIGTERM');
     for (const { process: service } of started) await service.ended();
     expect(await server.ask('clientsz')).toMatchObject({ count: 0 });
+  });
+
+  it('the shop on JetStream has three replicas of every stream, and passes on a ticket after a server has crashed', async () => {
+    const { pods, url } = await startInfraCluster();
+    const databases = await createServiceDatabases(services, { url: postgres.url, fresh: true });
+    const [tickets, orders] = await Promise.all(
+      services.map(async (name) => {
+        const port = await freePort();
+        const own = { NATS_URL: url, DATABASE_URL: databases[name], PORT: String(port), HOST: '127.0.0.1' };
+        start(process.execPath, getContainer(name).args ?? [], {
+          ...composeEnvironmentOf(`${name}-jetstream`),
+          ...own,
+        });
+        const isReady = async () => (await statusOf(getContainer(name).readinessProbe, port)) === 200;
+        await eventually(isReady, { what: `${name} to be ready`, timeoutMs: 60_000 });
+        return `http://127.0.0.1:${port}`;
+      }),
+    );
+    const report = await (await fetch(`${pods[0]!.server.monitoringUrl}/jsz?streams=1&config=1`)).json();
+    const replicas = report.account_details[0].stream_detail.map(({ config }) => config.num_replicas);
+    expect(new Set(replicas)).toEqual(new Set([3]));
+
+    await pods[0]!.server.kill();
+    const body = JSON.stringify({ title: 'Concert', price: 20 });
+    await fetch(`${tickets}/tickets`, { method: 'POST', headers: { 'content-type': 'application/json' }, body });
+    await eventually(
+      async () => expect(await (await fetch(`${orders}/ticket-copies`)).json()).toMatchObject([{ title: 'Concert' }]),
+      { timeoutMs: 60_000, intervalMs: 200 },
+    );
   });
 });
 
