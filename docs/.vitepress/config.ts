@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { defineConfig } from 'vitepress';
+import { defineConfig, type MarkdownRenderer } from 'vitepress';
 
 /** A section of the sidebar, in the order of the README's table. */
 function group(text: string, pages: Readonly<Record<string, string>>) {
@@ -53,6 +53,7 @@ const sidebar = [
     '/stan/migrating-to-jetstream': 'Migrating to JetStream',
   }),
   group('Reference', {
+    '/reference/': 'Overview',
     '/reference/options': 'Options',
     '/reference/errors': 'Errors',
     '/reference/setup': 'Setup',
@@ -85,19 +86,34 @@ const sidebar = [
 /** Written by typedoc before the site is built. */
 const apiPages = join(import.meta.dirname, '../api/typedoc-sidebar.json');
 
+/** Files outside docs/ are not on the site, so a link to one becomes its text and its path in the package. */
+function replaceLinksToFiles(markdown: MarkdownRenderer): void {
+  markdown.core.ruler.push('links-to-files', ({ tokens, env }) => {
+    // The API pages are nested more deeply, and link only to each other.
+    if ((env as { relativePath?: string }).relativePath?.startsWith('api/') === true) return;
+    let path: string | undefined;
+    for (const token of tokens.flatMap(({ children }) => children ?? [])) {
+      if (token.type === 'link_open') path = /^\.\.\/\.\.\/([^#]+)/.exec(token.attrGet('href') ?? '')?.[1];
+      if (path === undefined || !token.type.startsWith('link_')) continue;
+      token.content = token.type === 'link_close' ? ` (<code>${path}</code> in the package)` : '';
+      token.type = 'html_inline';
+    }
+  });
+}
+
 export default defineConfig({
   title: 'nestjs-stan',
   description: 'The NestJS transport for NATS Streaming and JetStream',
   cleanUrls: true,
   outDir: join(import.meta.dirname, '../../.cache/site'),
   cacheDir: join(import.meta.dirname, '../../.cache/vitepress'),
-  // Files of the repository that pages link to are not pages of the site.
-  ignoreDeadLinks: [/^(\.\/)?(\.\.\/)+(README|CONTRIBUTING|CHANGELOG|sample-app|infra|lib|test|bench|examples)/],
+  markdown: { config: replaceLinksToFiles },
   themeConfig: {
     search: { provider: 'local' },
     nav: [
-      { text: 'Guide', link: '/guide/configuration' },
-      { text: 'Start', link: '/start/jetstream-start' },
+      { text: 'Start', link: '/start/install' },
+      { text: 'Guides', link: '/guide/configuration' },
+      { text: 'Reference', link: '/reference/' },
       { text: 'API', link: '/api/' },
     ],
     sidebar: [
