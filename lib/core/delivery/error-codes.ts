@@ -108,6 +108,8 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
     read: ({ name, code }) => [name === 'NatsError' ? code : name],
     outage: ['NoRespondersError', 'NoResponders', '503'],
   },
+  /** Services that use the services API of NATS report HTTP statuses, as text. */
+  natsService: { read: ({ serviceCode }) => [serviceCode], outage: ['408', '429', '502', '503', '504'] },
   zod: { read: ({ name }) => [name], rejected: ['ZodError'] },
   'nestjs-stan': {
     read: ({ code }) => [code],
@@ -141,6 +143,7 @@ export interface ErrorFields {
   readonly message?: unknown;
   readonly code?: unknown;
   readonly errorCode?: unknown;
+  readonly serviceCode?: unknown;
   readonly sqlState?: unknown;
   readonly routine?: unknown;
   readonly details?: unknown;

@@ -1,4 +1,5 @@
 import { BadRequestException, HttpException, ServiceUnavailableException } from '@nestjs/common';
+import { NoReplyError, ServiceError } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { isOutageError } from '../../../../lib/core/delivery/outage-errors.js';
 
@@ -46,6 +47,8 @@ it.each<[string, unknown]>([
   ['HTTP 408', errorWith({ response: { status: 408 } })],
   ['AWS throttling', errorWith({ name: 'ThrottlingException', $metadata: { httpStatusCode: 400 } })],
   ['gRPC status 8', errorWith({ code: 8, details: 'quota' })],
+  ['a NATS service', new ServiceError('charge', { serviceCode: '503', description: 'try again' })],
+  ['a request without a reply', new NoReplyError('charge', 'it timed out after 5 ms')],
   ['no responders', errorWith({ name: 'RequestError', cause: errorWith({ name: 'NoResponders' }) })],
   ['a full publish buffer', errorWith({ code: 'STAN_PUBLISH_BUFFER_FULL' })],
   ['a cause behind status 400', new HttpException('failed', 400, { cause: errorWith({ code: 'ECONNRESET' }) })],
@@ -67,6 +70,7 @@ it.each<[string, unknown]>([
   ['a business error', new Error('this seat is unavailable')],
   ['a constraint violation', errorWith({ code: '23505' })],
   ['HTTP 500', new HttpException('failed', 500)],
+  ['a declined request', new ServiceError('charge', { serviceCode: '402', description: 'declined' })],
   ['null', null],
   ['a payload that Drizzle quotes', new Error('params: gateway timeout', { cause: errorWith({ code: '23502' }) })],
   ['a key that MongoDB quotes', errorWith({ name: 'MongoServerError', code: 11000, message: 'dup key: timed out' })],
