@@ -87,9 +87,13 @@ groups:
           summary: '{{ $labels.handler }} dead-lettered {{ $value | printf "%.0f" }} events of {{ $labels.subject }}'
           description: 'nestjs-stan dead-letters list shows why; replay them once the cause is fixed.'
       - alert: StanHandlersFail
+        # A RetryLaterException, as after an HTTP 429, counts only while no run succeeds.
         expr: >-
           sum by (job, subject, handler) (rate(stan_handled_total{outcome="failed"}[5m]))
           / sum by (job, subject, handler) (rate(stan_handled_total{outcome=~"acked|failed"}[5m])) > 0.1
+          unless sum by (job, subject, handler) (rate(stan_handled_total{outcome="failed"}[5m]))
+          - sum by (job, subject, handler) (rate(stan_deferred_total[5m]))
+          < 0.1 * (sum by (job, subject, handler) (rate(stan_handled_total{outcome="acked"}[5m])) > 0)
         for: 10m
         labels: { severity: warning }
         annotations:

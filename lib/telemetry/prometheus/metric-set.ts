@@ -12,6 +12,7 @@ import type { StateMetric } from '../state-series.js';
  */
 export class MetricSet {
   readonly handled;
+  readonly deferred;
   readonly handlerDuration;
   readonly deliveryWait;
   readonly handlersRunning;
@@ -53,6 +54,14 @@ export class MetricSet {
       [...handlerLabels, 'outcome'],
       (counter) => {
         for (const labels of handlers()) for (const outcome of handledOutcomes) counter.inc({ ...labels, outcome }, 0);
+      },
+    );
+    this.deferred = this.counter(
+      'deferred_total',
+      'Failed runs that threw a RetryLaterException',
+      handlerLabels,
+      (counter) => {
+        for (const labels of handlers()) counter.inc(labels, 0);
       },
     );
     this.handlerDuration = this.histogram('handler_duration_seconds', 'Duration of a handler run', handlerLabels);

@@ -10,6 +10,7 @@ import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import { isRealClient } from '../../nest/client/mock-client.js';
+import { isRetryLater } from '../../nest/handlers/exceptions.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { BoundedSubjects } from '../bounded-subjects.js';
 import { countRequests } from '../request-series.js';
@@ -84,7 +85,7 @@ export class StanMetrics {
   }
 
   private watchServer(server: ServerStan, name: string): void {
-    const { deliveryWait, handlerDuration } = this.set;
+    const { deferred, deliveryWait, handlerDuration } = this.set;
     const listen = <Type extends DeliveryEvent['type']>(
       type: Type,
       listener: (event: Extract<DeliveryEvent, { type: Type }>) => void,
@@ -103,6 +104,7 @@ export class StanMetrics {
     });
     listen('handlerError', (event) => {
       this.countHandled(event, event.next === 'lost' ? 'lost' : 'failed');
+      if (event.next !== 'lost' && isRetryLater(event.error)) deferred.inc(toLabels(event));
       timed(event);
     });
     listen('deadLettered', (event) => this.countHandled(event, 'dead_lettered'));

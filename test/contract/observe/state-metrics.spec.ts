@@ -56,11 +56,12 @@ contract('metrics of the state, in Prometheus and OpenTelemetry', (t) => {
   it('count the deferred events, but not those that have merely failed', async () => {
     const subject = fresh('mail');
     const fail = (id) => Promise.reject(id === 1 ? new Error('bad') : new RetryLaterException(60_000));
-    const { expectSeries } = await start(listenerFor(subject, { retry: false }, fail));
+    const { expectSeries, readPrometheus } = await start(listenerFor(subject, { retry: false }, fail));
     await emitAll(await t.client(), subject, upTo(3));
     await expectSeries('stan_backoff_events', 'stan.backoff.events', [
       { subject, handler: 'Listener.handle', value: 2 },
     ]);
+    expect(await readPrometheus('stan_deferred_total')).toEqual([{ subject, handler: 'Listener.handle', value: 2 }]);
   });
 
   t.only('dedup', 'show the due time, the skipped runs and the last success of a job', async () => {

@@ -12,6 +12,7 @@ const alerts = parse(readFileSync(rulesFile, 'utf8')).groups.flatMap(({ rules })
 const subscription = '{job="orders",subject="ticket:created",queue_group="orders",durable="orders"}';
 const handler = (outcome) =>
   `stan_handled_total{job="orders",subject="ticket:created",handler="Tickets.created",outcome="${outcome}"}`;
+const deferred = 'stan_deferred_total{job="orders",subject="ticket:created",handler="Tickets.created"}';
 const session = 'stan_session_up{job="orders",instance="orders-0",client="server"}';
 const published = 'stan_published_total{job="tickets",subject="ticket:created",outcome="failed"}';
 const parked = 'stan_oldest_parked_seconds{job="orders",stream="ticket"}';
@@ -73,6 +74,9 @@ const states = {
   StanHandlersFail: {
     fires: { [handler('failed')]: '0+2x40', [handler('acked')]: '0+10x40' },
     silent: { [handler('failed')]: '0+1x40', [handler('acked')]: '0+10x40' },
+    silentIfThrottled: { [handler('failed')]: '0+9x40', [deferred]: '0+9x40', [handler('acked')]: '0+10x40' },
+    firesBesideThrottling: { [handler('failed')]: '0+9x40', [deferred]: '0+6x40', [handler('acked')]: '0+10x40' },
+    firesIfAllAreDeferred: { [handler('failed')]: '0+9x40', [deferred]: '0+9x40', [handler('acked')]: '0x40' },
   },
   StanPublishesFail: {
     fires: { [published]: '_x37 1x3' },
