@@ -100,7 +100,7 @@ export class EventTable {
     return [...this.unsettled].filter((event) => event.unackedSinceMs !== undefined && event.isExpected(nowMs));
   }
 
-  /** The failed events whose redelivery is expected here. */
+  /** The failed events whose redelivery is expected here, and those that are back after repeated timeouts. */
   listFailed(): FailedEvent[] {
     const nowMs = this.clock.nowMs();
     return [...this.unsettled].filter((event) => isFailed(event, nowMs));
@@ -130,5 +130,7 @@ export class EventTable {
 export type FailedEvent = TrackedEvent & { readonly failure: Failure };
 
 function isFailed(event: TrackedEvent, nowMs: number): event is FailedEvent {
-  return event.failure !== undefined && event.unackedSinceMs === undefined && event.isExpected(nowMs);
+  if (event.failure === undefined || event.unackedSinceMs !== undefined) return false;
+  // The failures of a long job are so far apart that its stall would otherwise end during each run, and raise no alert.
+  return event.isExpected(nowMs) || (event.isHere && event.keepsTimingOut && event.failure.deferMs === undefined);
 }

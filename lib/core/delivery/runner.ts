@@ -177,6 +177,7 @@ export class Runner implements RunHost {
       this.endOnRequest(run, isHeld);
       return;
     }
+    if (abort?.cause === 'timeout') event.timedOut();
     const thrown = { error: abort?.cause === 'timeout' ? abort.reason : error, isDecoding };
     void this.failureHandler.failed(run, thrown, this.getFailureContext(run)).then((retryInMs) => {
       this.ackWaits.check(event);

@@ -16,6 +16,7 @@ export class TrackedEvent implements PendingMessage {
   /** The runs of deliveries that ended while a retry was waiting. */
   private unfinishedRuns = 0;
   private renewalCount = 0;
+  private timeoutCount = 0;
   private runsBefore = Infinity;
   private lastFailure: Failure | undefined = undefined;
   private storedRetry: StoredRetry | undefined = undefined;
@@ -106,6 +107,11 @@ export class TrackedEvent implements PendingMessage {
   /** The last failed delivery. */
   get failure(): Failure | undefined {
     return this.lastFailure;
+  }
+
+  /** Whether more than one of its runs here has exceeded `timeoutMs`. */
+  get keepsTimingOut(): boolean {
+    return this.timeoutCount > 1;
   }
 
   /** Its retry record, as last read or written here. */
@@ -212,6 +218,10 @@ export class TrackedEvent implements PendingMessage {
     this.returnedAtMs = undefined;
     if (isExpected) this.expectRedelivery(nowMs);
     else this.expectedUntilMs = -Infinity;
+  }
+
+  timedOut(): void {
+    this.timeoutCount += 1;
   }
 
   returnedWithoutAck(nowMs: number): void {

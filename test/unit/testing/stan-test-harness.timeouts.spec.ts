@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { Controller, Module } from '@nestjs/common';
 import { Ctx } from '@nestjs/microservices';
-import { StanCron, StanModule } from 'nestjs-stan';
+import { ServerStan, StanCron, StanModule } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
@@ -36,6 +36,26 @@ it.each([undefined, 'jetstream'] as const)(
     expect(harness.facts('handled', 'due')).toEqual([]);
   },
 );
+
+it('a job that has timed out twice stays a stall during its next run, until it succeeds', async () => {
+  const [started, released] = [latch(), latch()];
+  const handle = (_data, { signal }: StanContext) => {
+    started.open();
+    return Promise.race([once(signal, 'abort'), released.promise]);
+  };
+  const harness = await start(listenerFor('due', { timeoutMs: 150_000 }, handle), 'jetstream');
+  const server = harness.app.get(ServerStan);
+  await harness.emit('due', {});
+  await started.promise;
+  // The runs start at 0, 3 and 6 minutes.
+  await harness.advance('5m');
+  expect(server.problems()).toEqual([]);
+  await harness.advance('3m');
+  expect(server.problems()).toEqual([expect.stringMatching(/keeps failing.*HandlerTimeoutError/)]);
+  released.open();
+  await harness.handled('due');
+  await eventually(() => server.problems().length === 0);
+});
 
 it('a timeout uses a step of backoffMs, and ends the run that a job with noOverlap waits for', async () => {
   const contexts: StanContext[] = [];
