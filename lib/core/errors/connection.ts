@@ -258,7 +258,7 @@ function undrained(handlers: number, publishes: number): string {
   const running = `${formatCount(handlers, 'handler')} still running`;
   const pending = `${formatCount(publishes, 'publish', 'publishes')} pending`;
   if (handlers > 0) {
-    return `${publishes > 0 ? `${running}, ${pending}` : running}; raise drainTimeoutMs above the slowest handler`;
+    return `${publishes > 0 ? `${running}, ${pending}` : running}; raise drainTimeoutMs above the slowest handler, except for long jobs`;
   }
   if (publishes > 0) return `${pending}; check that the server can be reached, or raise drainTimeoutMs`;
   return 'some events are not settled yet; raise drainTimeoutMs';

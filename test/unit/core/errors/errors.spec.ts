@@ -380,8 +380,12 @@ describe('every exported error', () => {
 
 describe('a drain timeout error', () => {
   it.each([
-    [1, 0, '1 handler still running; raise drainTimeoutMs above the slowest handler'],
-    [2, 1, '2 handlers still running, 1 publish pending; raise drainTimeoutMs above the slowest handler'],
+    [1, 0, '1 handler still running; raise drainTimeoutMs above the slowest handler, except for long jobs'],
+    [
+      2,
+      1,
+      '2 handlers still running, 1 publish pending; raise drainTimeoutMs above the slowest handler, except for long jobs',
+    ],
     [0, 1, '1 publish pending; check that the server can be reached, or raise drainTimeoutMs'],
     [0, 2, '2 publishes pending; check that the server can be reached, or raise drainTimeoutMs'],
     [0, 0, 'some events are not settled yet; raise drainTimeoutMs'],
