@@ -31,8 +31,8 @@ try {
   env.defer(() => browser.close());
   const page = await browser.newPage({ viewport: { width: 1360, height: 600 }, timezoneId: 'UTC' });
   await page.goto(url);
-  // Trends need a few samples.
-  await sleep(22_000);
+  // Trends and the chart need some samples.
+  await sleep(120_000);
   for (const text of ['Open dead letters', 'Open parked events', 'Done in about'])
     await page.getByText(text).first().waitFor({ timeout: 180_000 });
   if (folder === undefined) await save(page, join(import.meta.dirname, '..', 'docs', 'dashboard.png'));
@@ -54,17 +54,27 @@ async function stageIncident() {
 
   await start('billing', { 'order.created': [createInvoice, { maxDeliveries: 1, sparesOutages: false }] });
   await start('fraud', { 'order.created': [checkFraud] });
-  await start('hooks', { 'webhook.due': [callPartner, { backoffMs: [3_600_000, 86_400_000] }] });
-  await start('reports', { 'report.build': [succeed, '*/30 * * * * *'] });
+  const perKey = { key: ({ customer }) => customer };
+  await start('hooks', { 'webhook.due': [callPartner, { backoffMs: [3_600_000, 86_400_000], perKey }] });
+  const jobs = {
+    'report.build': [succeed, '*/30 * * * * *'],
+    'rates.fetch': [fetchRates, '0 6 * * *'],
+    'report.export': [exportReport],
+  };
+  // The next release no longer has this handler.
+  await (await start('reports', { ...jobs, 'report.archive': [succeed] })).close();
+  await start('reports', jobs, { drainTimeoutMs: 100 });
   await start('mail', { 'order.paid': [succeed] });
   await start('search', { 'product.updated': [() => sleep(250), { concurrency: 1, maxInFlight: 16 }] });
   await start('orders', { 'ticket.updated': [succeed, { version }], 'payment.received': [succeed] }, { store });
   await (await start('shipping', { 'order.paid': [succeed] })).close();
-  const options = { auth: 'none', readOnly: false, label: 'production', user: () => 'on-call' };
+  const traceUrl = 'https://traces.example/trace/{traceId}';
+  const options = { auth: 'none', readOnly: false, label: 'production', user: () => 'on-call', traceUrl };
   const tickets = await start('tickets', {}, { store, outbox: true }, [StanDashboardModule.forRoot(options)]);
 
   const admin = new StanAdmin(connection);
   await admin.pause({ service: 'mail', subject: 'order.paid', forMs: 3_600_000, by: 'on-call' });
+  await admin.schedules.run({ subject: 'rates.fetch' });
   await admin.close();
   await publishEvents(tickets.get(ClientStan));
   const outbox = tickets.get(StanOutbox);
@@ -84,8 +94,17 @@ function createInvoice(order) {
   return order.price.currency;
 }
 
-function callPartner() {
-  throw new Error('the partner responded with 503');
+function callPartner({ id, customer }) {
+  if (customer === 'acme') throw new Error('the partner responded with 503');
+  if (id % 7 === 0) throw new Error(`no response to webhook ${id} within 10s`);
+}
+
+function fetchRates() {
+  throw new NonRetriableException('the bank has rejected the API key');
+}
+
+function exportReport(_report, { signal }) {
+  return sleep(3_600_000, undefined, { signal });
 }
 
 function checkFraud({ id }) {
@@ -94,18 +113,29 @@ function checkFraud({ id }) {
 
 async function publishEvents(client) {
   const repeat = (count, emit) => Promise.all(Array.from({ length: count }, (_, index) => emit(index)));
+  const headers = { traceparent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01' };
   await repeat(1_248, (index) => {
     const [id, customerId] = [`ord_${87_165 + index}`, 5_000 + index];
     const order = { id, customerId, total: index % 300 === 9 ? -1 : 129.9, paymentToken: 'tok_1' };
     const address = index % 43 === 7 ? undefined : '1 Main Street';
-    return client.emitAsync('order.created', { ...order, address }, { id, key: `customer-${customerId}` });
+    return client.emitAsync('order.created', { ...order, address }, { id, key: `customer-${customerId}`, headers });
   });
-  await repeat(250, (id) => client.emitAsync('webhook.due', { id, url: 'https://partner.example/hook?token=1' }));
+  const url = 'https://partner.example/hook?token=1';
+  const sendWebhook = (id, customer) => client.emitAsync('webhook.due', { id, customer, url });
+  await repeat(550, (id) => sendWebhook(id, 'acme'));
+  await repeat(2, (id) => client.emitAsync('report.export', { id }));
   await repeat(1_900, (id) => client.emitAsync('product.updated', { id }));
   await repeat(4_210, (id) => client.emitAsync('order.paid', { id }));
   for (const version of [0, 2, 3, 4]) await client.emitAsync('ticket.updated', { id: 'tkt_17', version });
   await client.emitAsync('order.expired', { id: 'ord_88412' }, { id: 'ord_88412', delayMs: 600_000 });
-  const timer = setInterval(() => client.emit('order.paid', {}), 400);
+  let tick = 0;
+  const timer = setInterval(() => {
+    tick += 1;
+    client.emit('order.paid', {});
+    void sendWebhook(tick, ['globex', 'initech', 'umbrella'][tick % 3]);
+    const payments = 12 + 7 * Math.sin(tick / 25) + 3 * Math.sin(tick / 6);
+    for (let count = 0; count < payments; count += 1) client.emit('payment.received', {});
+  }, 400);
   env.defer(() => clearInterval(timer));
 }
 
@@ -115,7 +145,7 @@ async function startApp(options, handlers, imports = []) {
   const Listener = { [name]: class {} }[name];
   for (const [subject, [handle, subscription]] of Object.entries(handlers)) {
     const method = subject.split('.')[1];
-    const descriptor = { value: { [method]: (data) => handle(data) }[method], configurable: true };
+    const descriptor = { value: { [method]: (data, context) => handle(data, context) }[method], configurable: true };
     Object.defineProperty(Listener.prototype, method, descriptor);
     (typeof subscription === 'string' ? StanCron : StanEventPattern)(subject, subscription)(
       Listener.prototype,
@@ -139,14 +169,22 @@ async function saveEveryScreen(page, url) {
     'dead-letters': 'dead-letters',
     search: 'dead-letters?service=billing&q=address',
     waiting: 'waiting',
+    'retries-by-key': 'waiting?by=key',
+    retries: 'waiting?by=event',
+    schedules: 'schedules',
+    leftover: 'subscription?service=reports&subject=report.archive',
     find: 'find?subject=order.created&id=ord_88412',
     replay: 'dead-letters',
+    'retry-group': 'waiting',
+    cancel: 'subscription?service=reports&subject=report.export',
+    forget: 'subscription?service=reports&subject=report.archive',
   };
+  const dialogs = { replay: /^Replay \d/, 'retry-group': /^Retry 550/, cancel: /^Cancel/, forget: /^Forget/ };
   for (const [name, hash] of Object.entries(screens)) {
     await page.goto(`${url}#/${hash}`);
     await sleep(3_000);
     await page.getByText('Loading…').first().waitFor({ state: 'detached' });
-    if (name === 'replay') await page.getByRole('button', { name: /^Replay \d/ }).click();
+    if (name in dialogs) await page.getByRole('button', { name: dialogs[name] }).first().click();
     for (const [variant, width, colorScheme] of [
       ['dark', 1360, 'dark'],
       ['phone', 375, 'light'],
@@ -156,6 +194,7 @@ async function saveEveryScreen(page, url) {
       await page.emulateMedia({ colorScheme });
       await save(page, join(folder, `${name}-${variant}.png`));
     }
+    await page.keyboard.press('Escape');
   }
 }
 

@@ -1,6 +1,7 @@
 export { AdminError } from '../core/errors/admin.js';
 export type { AdminErrorCode } from '../core/errors/admin.js';
 export type { StoreAdmin } from '../core/store/store-admin.js';
+export type * from './api/activity.js';
 export type * from './api/common.js';
 export type * from './api/dead-letters.js';
 export type * from './api/events.js';

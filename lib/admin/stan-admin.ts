@@ -8,6 +8,9 @@ import { isObject } from '../core/options/rules.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { StanMonitoring } from '../stan-monitoring/index.js';
 import { isHttpUrls } from '../stan-monitoring/monitoring-options.js';
+import { Running } from './activity/running.js';
+import { ThroughputMonitor } from './activity/throughput.js';
+import type { StanAdminRunning, Throughput, ThroughputQuery } from './api/activity.js';
 import type { ActionResult } from './api/common.js';
 import type { StanAdminDeadLetters } from './api/dead-letters.js';
 import type { EventPage, EventQuery } from './api/events.js';
@@ -33,12 +36,14 @@ import { pause, resume } from './pauses/change-pause.js';
 import { listPauses } from './pauses/list-pauses.js';
 import { Schedules } from './schedules.js';
 import * as is from './shared/arguments.js';
+import { ChannelList } from './shared/channel-list.js';
 import type { AdminContext } from './shared/context.js';
 import { EventView } from './shared/event-view.js';
 import { Instances } from './shared/instances.js';
 import { toolPrefix } from './shared/internal-subscriptions.js';
 import { Session } from './shared/session.js';
 import { Store } from './shared/store.js';
+import { traceUrlRule } from './shared/trace-url.js';
 import { Delayed } from './waiting/delayed.js';
 import { Outbox } from './waiting/outbox.js';
 import { Parked } from './waiting/parked.js';
@@ -57,9 +62,11 @@ export class StanAdmin {
   readonly retries: StanAdminRetries;
   readonly delayed: StanAdminDelayed;
   readonly schedules: StanAdminSchedules;
+  readonly running: StanAdminRunning;
   private readonly context: AdminContext;
   private readonly indexes: DeadLetterIndexes;
   private readonly doctor: Doctor;
+  private readonly rates: ThroughputMonitor;
 
   /** @throws InvalidOptionError (STAN_INVALID_OPTION) */
   constructor(options: StanAdminOptions = {}) {
@@ -73,11 +80,18 @@ export class StanAdmin {
     this.retries = new Retries(context);
     this.delayed = new Delayed(context);
     this.schedules = new Schedules(context, this.indexes);
+    this.running = new Running(context);
+    this.rates = new ThroughputMonitor(context.instances);
   }
 
   /** The findings of `doctor`, all subscriptions, and counts. A source that is down is listed in `unavailable`. */
   overview(query: OverviewQuery = {}): Promise<Overview> {
     return this.doctor.overview(query);
+  }
+
+  /** Events and failures per second. Each call takes a second or two, and adds to the history. */
+  throughput(query: ThroughputQuery = {}): Promise<Throughput> {
+    return this.rates.read(query);
   }
 
   /** Finds events in every source, with their state at each service. */
@@ -130,6 +144,7 @@ const optionRules = {
   timeoutMs: is.wholeNumber(1, maxTimerMs),
   limits: { expected: 'an object', accepts: isObject },
   redact: { expected: 'an object', accepts: isObject },
+  traceUrl: traceUrlRule,
   log: is.callback,
   mayCreateChannels: is.flag,
 };
@@ -169,11 +184,12 @@ function createContext(options: StanAdminOptions): AdminContext {
     session,
     monitoringUrls: toUrls(monitoring ?? []),
     instances: new Instances(session),
+    channelList: new ChannelList(session),
     stores: stores.map((store) => {
       if (store.openAdmin !== undefined) return new Store(store.openAdmin(timeoutMs), timeoutMs);
       throw new InvalidOptionError('stores', 'event stores that implement openAdmin()', store, { owner });
     }),
-    view: new EventView(redact, payloadBytes),
+    view: new EventView(redact, payloadBytes, settings.traceUrl),
     limits: { timeMs, actionEntries, searchedEvents, indexedEntries, payloadBytes },
     hasOwnClientId: clientId !== undefined,
     mayCreateChannels: settings.mayCreateChannels ?? false,

@@ -8,6 +8,7 @@ import { isHostName, isLoopback } from '../dashboard/server/access.js';
 import { DashboardApi } from '../dashboard/server/dashboard-api.js';
 import { DashboardServer } from '../dashboard/server/dashboard-server.js';
 import { isRedactableName } from '../admin/shared/redactor.js';
+import { traceUrlRule } from '../admin/shared/trace-url.js';
 import { routes } from '../dashboard/server/routes.js';
 import type { Route } from '../dashboard/server/routes.js';
 import { toAdminOptions } from './shared/admin.js';
@@ -26,6 +27,7 @@ interface DashboardFlags extends ConnectionFlags {
   readonly redact?: readonly string[];
   readonly allowedHost?: readonly string[];
   readonly label?: string;
+  readonly traceUrl?: string;
   readonly database?: readonly string[];
   readonly schema: string;
 }
@@ -43,6 +45,7 @@ export function runDashboard(argv: readonly string[], io: CliIo): Promise<number
     .option('--redact <name>', 'also hide fields and headers with this name (repeatable)', collect(isRedactableName))
     .option('--no-payloads', 'neither show nor search payloads')
     .option('--label <text>', 'shown in the header and in dialogs, such as "production"', parseText)
+    .option('--trace-url <url>', 'links events to their traces; {traceId} is replaced', toTraceUrl)
     .option(
       '--database <url>',
       'a Postgres or MongoDB event store, for outbox and parked events (repeatable)',
@@ -62,7 +65,8 @@ async function serve(flags: DashboardFlags, io: CliIo): Promise<void> {
     );
   const options = await toAdminOptions(flags, io);
   const stores = await Promise.all((flags.database ?? []).map((url) => openDatabase({ url, schema: flags.schema })));
-  const api = new DashboardApi({ admin: { ...options, stores }, redact: flags.redact ?? [], payloads: flags.payloads });
+  const admin = { ...options, stores, traceUrl: flags.traceUrl };
+  const api = new DashboardApi({ admin, redact: flags.redact ?? [], payloads: flags.payloads });
   const dashboard = new DashboardServer(api, {
     auth: password === undefined ? 'none' : { password },
     allowedHosts: flags.allowedHost ?? [],
@@ -77,6 +81,7 @@ async function serve(flags: DashboardFlags, io: CliIo): Promise<void> {
     const url = `http://${host.includes(':') ? `[${host}]` : host}:${(server.address() as AddressInfo).port}/`;
     printLine(io.stdout, `Dashboard: ${url}`);
     if (flags.allowWrites !== true) printMessage(io.stderr, 'read-only; --allow-writes enables actions');
+    api.startSampling();
     await io.untilStopped();
   } finally {
     server.close();
@@ -110,6 +115,12 @@ function listen(server: Server, host: string, port: number): Promise<void> {
     );
     server.listen(port, host, resolve);
   });
+}
+
+function toTraceUrl(text: string): string {
+  const url = parseText(text);
+  if (!traceUrlRule.accepts(url)) throw new InvalidArgumentError(`Expected ${traceUrlRule.expected}.`);
+  return url;
 }
 
 /** Parses a flag that can be repeated, or have several names separated by commas. */

@@ -45,13 +45,13 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
   }
 
   private getAdminOptions(): StanAdminOptions {
-    const { admin = {} } = this.settings;
+    const { admin = {}, traceUrl } = this.settings;
     const { servers, driver, connection } = this.app;
     const clusterId = this.app.clusterId as string;
     const isStan = (admin.driver ?? driver) === undefined;
     const given = readVariable(this.env, 'NATS_MONITORING_URL');
     const monitoring = isStan ? given && parseMonitoringUrls(given) : parseOptionalMonitoring(given);
-    const defaults = { servers, driver, clusterId, connection, monitoring };
+    const defaults = { servers, driver, clusterId, connection, monitoring, traceUrl };
     const entries = [...Object.entries(defaults), ...Object.entries(admin)];
     return {
       ...Object.fromEntries(entries.filter(([, value]) => value !== undefined)),

@@ -1,6 +1,7 @@
 import type { CanActivate, DynamicModule, FactoryProvider, Type } from '@nestjs/common';
 import type { StanAdminOptions } from '../admin/index.js';
 import { isRedactableName } from '../admin/shared/redactor.js';
+import { traceUrlRule } from '../admin/shared/trace-url.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { parseSetting } from '../core/options/parse-settings.js';
 import { assertKnownNames } from '../core/options/read-options.js';
@@ -61,6 +62,8 @@ export interface StanDashboardSettings<Request = never> {
   readonly allowedHosts?: readonly string[] | undefined;
   /** Shown in the header and in every dialog, such as `production`. */
   readonly label?: string | undefined;
+  /** Links events and dead letters to their traces, such as `https://jaeger.example.com/trace/{traceId}`. */
+  readonly traceUrl?: string | undefined;
   /**
    * Each option overrides its default.
    * @defaultValue the broker and store of `StanModule.forRoot()`, and `NATS_MONITORING_URL`
@@ -117,6 +120,7 @@ const settingsRules: Rules = {
   payloads: ['true or false', (value) => typeof value === 'boolean'],
   allowedHosts: ['an array of host names such as "ops.example.com"', isListOf(isHostName)],
   label: ['a text that is not empty', isText],
+  traceUrl: [traceUrlRule.expected, traceUrlRule.accepts],
   admin: ['the options of StanAdmin', isObject],
 };
 

@@ -2,12 +2,13 @@ import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter
 import type { ActionResult, Page, PageQuery, PayloadView } from './common.js';
 
 /**
- * Names a dead-letter queue. At least one field is required.
+ * Names dead letters: those in all queues of a service, or those in one queue. At least one field is required. Each
+ * queue has its own sequences; one that several have means that of `<service>:dead`, and otherwise needs `queue`.
  * @publicApi
  */
 export interface DeadLetterQueueQuery {
   readonly service?: string | undefined;
-  /** The dead-letter subject, for a service that has several. */
+  /** Only this dead-letter subject. */
   readonly queue?: string | undefined;
 }
 
@@ -43,7 +44,7 @@ export interface DeadLetterListQuery extends DeadLetterQueueQuery, PageQuery {
  * @publicApi
  */
 export interface DeadLetterPage<Item> extends Page<Item> {
-  /** True while the queue is still being indexed, or if it exceeds `limits.indexedEntries`. */
+  /** True while a queue is still being indexed, if it exceeds `limits.indexedEntries`, or if one may be missing. */
   readonly partial: boolean;
 }
 
@@ -52,7 +53,8 @@ export interface DeadLetterPage<Item> extends Page<Item> {
  * @publicApi
  */
 export interface DeadLetterSummary {
-  /** Its sequence in the queue, by which all methods select it. */
+  /** The dead-letter subject and its sequence there, by which all methods select it. */
+  readonly queue: string;
   readonly sequence: number;
   readonly state: DeadLetterState;
   readonly service: string;
@@ -79,6 +81,8 @@ export interface DeadLetterDetails extends DeadLetterSummary {
   readonly stack?: string | undefined;
   readonly headers: Readonly<Record<string, string>>;
   readonly payload: PayloadView;
+  /** With the option `traceUrl`, if the event was published with a trace. */
+  readonly traceUrl?: string;
   /** Who replayed or dropped it. `to` is the subject of the replay. */
   readonly done?: { readonly at: string; readonly by: string; readonly to?: string | undefined } | undefined;
 }
@@ -91,6 +95,7 @@ export interface DeadLetterDetails extends DeadLetterSummary {
 export interface DeadLetterGroup {
   /** The same in every process. Groups beyond the first 200 are merged into `other`. */
   readonly id: string;
+  readonly queue: string;
   readonly subject: string;
   readonly handler: string;
   readonly error: DeadLetterCause;
@@ -167,6 +172,7 @@ export interface DeadLetterReplayOutcome {
  * @publicApi
  */
 export interface DeadLetterStep {
+  readonly queue: string;
   readonly sequence: number;
   readonly action: 'replayed' | 'dropped';
   /** The subject and size of the replay. */
@@ -194,6 +200,7 @@ export interface DeadLetterAddRequest {
  * @publicApi
  */
 export interface StoredDeadLetter {
+  readonly queue: string;
   readonly sequence: number;
   /** The sequence of its first part, if it is too large for one message. */
   readonly firstSequence?: number;
@@ -211,10 +218,14 @@ export interface StoredDeadLetter {
  * @publicApi
  */
 export interface DeadLetterExport {
+  /** The first of `queues`. */
   readonly queue: string;
+  readonly queues: readonly string[];
+  /** Why a queue of the service may be missing. */
+  readonly warnings: readonly string[];
   readonly open: number;
   readonly done: number;
-  /** Oldest first. They are loaded in chunks, so the queue may be larger than memory. */
+  /** By queue, and then oldest first. They are loaded in chunks, so the queue may be larger than memory. */
   readonly entries: AsyncIterable<StoredDeadLetter>;
 }
 

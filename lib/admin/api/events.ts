@@ -56,6 +56,8 @@ export interface FoundEvent {
   readonly storedAt: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly payload: PayloadView;
+  /** With the option `traceUrl`, if it was published with a trace. */
+  readonly traceUrl?: string;
   readonly services: readonly EventAtService[];
   readonly deadLetters: readonly EventDeadLetter[];
   /** Absent without `stores`. */
@@ -65,8 +67,8 @@ export interface FoundEvent {
 /**
  * - `not-sent`: the subscription has not reached the event.
  * - `never-sent`: the subscription started after the event.
- * - `sent`: handled or still unacked; the broker does not report which.
- * - `failing`: an instance reports that its handler fails.
+ * - `sent`: handled or still unacked; neither the broker nor an instance reports which.
+ * - `failing`: an instance reports that its handler fails, or it waits for a retry.
  * - `acked`: handled or dead-lettered; a dead-letter queue could not be read in full.
  * - `handled`: acked, and not dead-lettered; but see `mayPredateSubscription`.
  * - `dead-lettered`: its dead letter is open or dropped.

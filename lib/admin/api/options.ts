@@ -22,6 +22,11 @@ export interface StanAdminOptions extends Partial<
   readonly limits?: StanAdminLimits | undefined;
   /** Hides secrets in payloads and headers before they are searched or returned. By default nothing is hidden. */
   readonly redact?: StanAdminRedaction | undefined;
+  /**
+   * Gives events and dead letters with a `traceparent` header a `traceUrl`. `{traceId}` is replaced, as in
+   * `https://jaeger.example.com/trace/{traceId}`.
+   */
+  readonly traceUrl?: string | undefined;
   /** Receives progress messages, such as a lost connection. */
   readonly log?: ((message: string) => void) | undefined;
   /**
@@ -60,4 +65,6 @@ export interface StanAdminRedaction {
   payload(data: Buffer): Buffer | undefined;
   /** Returns the headers to show. */
   headers(headers: Readonly<Record<string, string>>): Readonly<Record<string, string>>;
+  /** The dashboard redacts errors in its responses, and a search must not reveal what is hidden there. @internal */
+  searchedError?(text: string): string;
 }

@@ -57,7 +57,7 @@ export interface Finding {
   readonly rule: string;
   readonly subject?: string;
   readonly service?: string;
-  /** A few words that name the rule. Always set. */
+  /** A few words that name the problem. Always set. */
   readonly title?: string;
   readonly finding: string;
   readonly remedy: string;
@@ -65,6 +65,8 @@ export interface Finding {
   readonly advice?: string;
   /** The failing, hanging or crashing event that it names. */
   readonly event?: Pick<FailingEventInfo, 'subject' | 'sequence'>;
+  /** Set if the service is running, but has no handler for this durable. `forget()` removes it. */
+  readonly isLeftover?: true;
 }
 
 /**
@@ -86,7 +88,7 @@ export interface ServiceLag {
 
 /**
  * Worst first. `losing`: events were dropped unread. `failing`: events wait for another attempt, or an instance reports
- * a problem. `behind`: it has a backlog and makes progress.
+ * a problem. `behind`: it has a backlog, which may be shrinking or growing.
  * @publicApi
  */
 export type SubscriptionState = 'losing' | 'stalled' | 'offline' | 'failing' | 'paused' | 'behind' | 'ok';
@@ -97,6 +99,8 @@ export type SubscriptionState = 'losing' | 'stalled' | 'offline' | 'failing' | '
  */
 export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   readonly state: SubscriptionState;
+  /** Set if it is `offline` because its running service has no handler for it. */
+  readonly isLeftover?: true;
   /** When the oldest unsent event was stored. Read for the 20 worst rows only. */
   readonly oldestAt?: string | undefined;
   readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;
@@ -154,6 +158,8 @@ export interface DeadLetterQueueOverview {
   readonly open: number;
   /** `open` by the subject of the events, for the first 200 subjects. */
   readonly bySubject: Readonly<Record<string, number>>;
+  /** The same for each of the first 50 services that have open dead letters here, since services may share a queue. */
+  readonly byService: Readonly<Record<string, Pick<DeadLetterQueueOverview, 'open' | 'bySubject'>>>;
   /** True while the queue is still being indexed. */
   readonly partial: boolean;
 }

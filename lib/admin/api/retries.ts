@@ -2,13 +2,15 @@ import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.
 
 /**
  * The failed events of handlers with `backoffMs` or `perKey`, until they are acked. Needs JetStream. The actions skip an
- * event that is due within two seconds or overdue, since it may be running. They ignore `limits`, because a repeated call
- * would also select the events that have failed again.
+ * event that is due within two seconds or overdue, since it may be running. They stop at `limits.timeMs` only with
+ * `upTo`, because a repeated call would otherwise select the events that have failed again.
  * @publicApi
  */
 export interface StanAdminRetries {
   /** By service, and then by the time of the last failure. */
   list(query?: RetryQuery): Promise<RetryPage>;
+  /** Largest first. The first call reads all records, and later calls read what has changed. */
+  groups(query?: RetryGroupQuery): Promise<RetryGroupPage>;
   /** Makes the next attempt due now. If it fails, it uses its step of `backoffMs`. */
   retry(request: RetryRequest): Promise<RetryActionResult>;
   /** Has the service store a dead letter instead of making the next attempt. */
@@ -28,6 +30,12 @@ export interface RetryRequest {
   /** Any of these keys. */
   readonly keys?: readonly string[] | undefined;
   readonly sequences?: readonly number[] | undefined;
+  /** Text to find in subject, key or error, ignoring case. */
+  readonly q?: string | undefined;
+  /** The `id` of a group. */
+  readonly group?: string | undefined;
+  /** The `upTo` of a group. It leaves out the events that have failed since the group was read. */
+  readonly upTo?: number | undefined;
 }
 
 /** @publicApi */
@@ -44,6 +52,45 @@ export interface RetryQuery extends Omit<RetryRequest, 'service'>, PageQuery {
 /** @publicApi */
 export interface RetryPage extends Page<RetryItem> {
   readonly unavailable: readonly UnavailableSource[];
+}
+
+/** @publicApi */
+export interface RetryGroupQuery extends RetryQuery {
+  /** @defaultValue 'error' */
+  readonly by?: 'error' | 'key' | undefined;
+}
+
+/** @publicApi */
+export interface RetryGroupPage extends Page<RetryGroup> {
+  /** The matching events in the groups of all pages. */
+  readonly total: number;
+  /** True if the call has reached `limits.timeMs` before the last record. The next call continues there. */
+  readonly partial: boolean;
+  readonly unavailable: readonly UnavailableSource[];
+}
+
+/**
+ * The waiting events of one service and subject that have the same error, or the same key.
+ * @publicApi
+ */
+export interface RetryGroup {
+  /** The same in every process. */
+  readonly id: string;
+  readonly service: string;
+  readonly subject: string;
+  readonly count: number;
+  /** The latest error, masked like that of a `DeadLetterGroup`, and the number of different ones. */
+  readonly error: string;
+  readonly errors: number;
+  /** The key if all events have the same, and the number of different ones. */
+  readonly key: string | undefined;
+  readonly keys: number;
+  /** The earliest first failure, and the earliest next attempt. */
+  readonly since: string;
+  readonly retryAt: string;
+  readonly canDeadLetter: boolean;
+  /** Pass it to an action along with `id`. */
+  readonly upTo: number;
 }
 
 /**

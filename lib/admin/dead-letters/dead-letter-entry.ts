@@ -1,20 +1,19 @@
 import { createHash } from 'node:crypto';
-import { STATUS_CODES } from 'node:http';
 import { causePrefix, newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters/dead-letter.js';
 import { newestDeadLetterVersion, parseDoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
-import { shortenMessage } from '../../core/util/format.js';
 import type { DeadLetterCause, DeadLetterGroup, StoredDeadLetter } from '../api/dead-letters.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
+import { maskError } from '../shared/mask-error.js';
 
 /** `from` is the sequence of the first part, if the message was assembled from parts. */
 export function toEntry(
-  { sequence, storedAt, data, from = sequence }: StoredMessage & { readonly from?: number },
+  { subject: queue, sequence, storedAt, data, from = sequence }: StoredMessage & { readonly from?: number },
   done: DoneMarker | undefined,
 ): StoredDeadLetter {
   const parts = from < sequence && { firstSequence: from };
-  return { sequence, ...parts, storedAt, bytes: data, deadLetter: parseDeadLetter(data), done };
+  return { queue, sequence, ...parts, storedAt, bytes: data, deadLetter: parseDeadLetter(data), done };
 }
 
 /** Like `parseDoneMarker()`, but rejects most dead letters without parsing them. */
@@ -44,7 +43,10 @@ export type GroupLabel = Pick<DeadLetterGroup, 'subject' | 'handler' | 'error'>;
 export function toGroupLabel(deadLetter: DeadLetter | undefined): GroupLabel {
   if (deadLetter === undefined) return { subject: '', handler: '', error: { name: 'Unreadable', message: '' } };
   const { name, message, cause } = toCause(deadLetter.error);
-  const error = { name, message: mask(message), ...(cause !== undefined && { cause: mask(cause) }) };
+  // An operator is named `user@host`, which is worth keeping.
+  const [request = ''] = (name === 'DeadLetterRequest' && /^requested by [^;]{1,200}/.exec(message)) || [];
+  const masked = request + maskError(message.slice(request.length));
+  const error = { name, message: masked, ...(cause !== undefined && { cause: maskError(cause) }) };
   return { subject: deadLetter.subject, handler: deadLetter.handler, error };
 }
 
@@ -60,21 +62,3 @@ export function getGroupId({ subject, handler, error }: GroupLabel): string {
 /** Saves the hash, and lets the entries of a group share one string. */
 const ids = new Map<string, string>();
 const maxCachedIds = 1_000;
-
-/** An HTTP status stays, since a 401 and a 503 have different causes. */
-function mask(message: string): string {
-  const text = message.includes('\n\n') ? shortenMessage(message, 200) : message.slice(0, 2_000);
-  return text
-    .replace(/\S+/g, (word, at: number) => (/[\d@]/.test(word) && !isHttpStatus(text, word, at) ? '*' : word))
-    .slice(0, 200);
-}
-
-/** As in "status code 503", "HTTP 503", "responded with 503" or "503 Service Unavailable", but not "order 503". */
-function isHttpStatus(text: string, word: string, at: number): boolean {
-  const [, label = '', status] = /^\W*([a-z_]+"?[=:])?([45]\d\d)\W*$/i.exec(word) ?? [];
-  if (status === undefined) return false;
-  const before = text.slice(Math.max(0, at - 20), at) + label;
-  const reason = STATUS_CODES[status];
-  if (reason !== undefined && text.startsWith(reason, at + word.length + 1)) return true;
-  return /(^|status|code|http\S*|respon[a-z]+|returned|(responded|replied|failed) with)\W*$/i.test(before);
-}

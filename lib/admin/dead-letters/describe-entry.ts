@@ -4,9 +4,9 @@ import type { EventView } from '../shared/event-view.js';
 import { describeUnreadable, getGroupId, toCause, toGroupLabel } from './dead-letter-entry.js';
 
 export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterSummary {
-  const { sequence, storedAt, bytes, deadLetter, done } = entry;
+  const { queue, sequence, storedAt, bytes, deadLetter, done } = entry;
   const label = toGroupLabel(deadLetter);
-  const common = { sequence, state: done?.action ?? 'open', group: getGroupId(label) } as const;
+  const common = { queue, sequence, state: done?.action ?? 'open', group: getGroupId(label) } as const;
   if (deadLetter === undefined) {
     const error = { ...label.error, message: describeUnreadable(bytes) };
     const failedAt = storedAt.toISOString();
@@ -35,6 +35,7 @@ export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterD
     stack: deadLetter?.error.stack,
     headers: view.headers(deadLetter?.headers ?? {}),
     payload: view.payload(getPayload(entry)),
+    ...view.traceLink(deadLetter?.headers ?? {}),
     done: done === undefined ? undefined : { at: done.at, by: done.by, to: done.to },
   };
 }
@@ -45,7 +46,8 @@ export function contains(entry: StoredDeadLetter, text: string, view: EventView)
   const { name = '', message = '', cause = '' } = deadLetter === undefined ? {} : toCause(deadLetter.error);
   const has = (field = ''): boolean => field.toLowerCase().includes(text);
   return (
-    [deadLetter?.subject, deadLetter?.handler, `${name}: ${message}`, cause].some((field) => has(field)) ||
+    [deadLetter?.subject, deadLetter?.handler].some((field) => has(field)) ||
+    [`${name}: ${message}`, cause].some((field) => has(view.searchedError(field))) ||
     Object.values(view.headers(deadLetter?.headers ?? {})).some((value) => has(value)) ||
     has(view.data(getPayload(entry))?.toString())
   );

@@ -43,7 +43,7 @@ export function toGroup(
   members: readonly IndexEntry[],
   label: GroupLabel | undefined,
   nowMs: number,
-): DeadLetterGroup {
+): Omit<DeadLetterGroup, 'queue'> {
   const perMinute = Array.from({ length: 60 }, () => 0);
   for (const { storedAtMs } of members) {
     const minute = 59 - Math.floor(Math.max(0, nowMs - storedAtMs) / 60_000);

@@ -8,7 +8,7 @@ import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { formatAge } from '../../core/util/format.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { DeadLetterQueueOverview, Overview, OverviewQuery } from '../api/overview.js';
-import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
+import type { DeadLetterIndexes, IndexEntry } from '../dead-letters/dead-letter-index.js';
 import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
 import * as is from '../shared/arguments.js';
 import { readConcurrency } from '../shared/channel-reader.js';
@@ -19,6 +19,7 @@ import { isInternal } from '../shared/internal-subscriptions.js';
 import { CrashLoopMonitor } from './crash-loops.js';
 import { EventTimes } from './event-times.js';
 import type { ReadEventTime } from './event-times.js';
+import { readRetryCounts } from './failing-events.js';
 import { GrowthMonitor } from './growth.js';
 import { ProgressMonitor } from './progress.js';
 import { Reusable } from './reusable.js';
@@ -99,7 +100,11 @@ export class Doctor {
       deadLetters: new Map(queues.map(({ queue, open }) => [queue, open])),
       parked: isConnected ? await this.omitRetried(parked, reuseMs) : parked,
     };
-    const snapshot = { ...read, unclaimed: await this.crashLoops.findUnclaimed(read) };
+    const [unclaimed, retries] = await Promise.all([
+      this.crashLoops.findUnclaimed(read),
+      isConnected ? readRetryCounts(session, read) : undefined,
+    ]);
+    const snapshot = { ...read, ...retries, unclaimed };
     const isComplete = states.length === stores.length;
     const hasOutbox = isComplete && states.some((state) => state.outboxes !== undefined);
     const hasParked = isComplete && states.length > 0 && states.every(({ parkedCount }) => parkedCount !== undefined);
@@ -132,6 +137,7 @@ export class Doctor {
     const ofBroker = <T>(work: () => Promise<T>): Promise<T | undefined> =>
       failures.attempt('broker', 'the broker', work);
     const { server, channels = [], isServing = false } = (await ofBroker(() => readBroker(session, failures))) ?? {};
+    if (reuseMs > 0 && isServing && failures.list.length === 0) this.context.channelList.remember(channels);
     if (server !== undefined && !isServing)
       failures.add({
         source: 'dead-letters',
@@ -197,17 +203,21 @@ export class Doctor {
     if (events === 0) return undefined;
     const index = this.indexes.get(queue);
     const isIndexed = await deadline.waitFor(index.refresh((await this.context.session.connect()).driver, channel));
-    const bySubject = new Map<string, number>();
-    for (const { subject, done } of index.entries) {
-      if (subject === undefined || done !== undefined) continue;
-      if (bySubject.size < maxSubjects || bySubject.has(subject))
-        bySubject.set(subject, (bySubject.get(subject) ?? 0) + 1);
-    }
+    const open = index.entries.filter(({ done }) => done === undefined);
+    const services = [...new Set(open.map(({ service }) => service))]
+      .filter((name) => name !== undefined)
+      .slice(0, maxServices);
     return {
       service: findOwner(queue, channels),
       queue,
       open: index.openCount,
-      bySubject: Object.fromEntries(bySubject),
+      bySubject: countBySubject(open),
+      byService: Object.fromEntries(
+        services.map((name) => {
+          const own = open.filter(({ service }) => service === name);
+          return [name, { open: own.length, bySubject: countBySubject(own) }];
+        }),
+      ),
       partial: !isIndexed || index.isFull,
     };
   }
@@ -221,6 +231,15 @@ interface BrokerSide extends Omit<Snapshot, 'unavailable' | 'deadLetters'> {
 
 const observeIntervalMs = 1_000;
 const maxSubjects = 200;
+const maxServices = 50;
+
+function countBySubject(entries: readonly IndexEntry[]): Record<string, number> {
+  const counts = new Map<string, number>();
+  for (const { subject } of entries)
+    if (subject !== undefined && (counts.size < maxSubjects || counts.has(subject)))
+      counts.set(subject, (counts.get(subject) ?? 0) + 1);
+  return Object.fromEntries(counts);
+}
 
 /** The service that a queue is named after, or else the first that reads its replays. */
 function findOwner(queue: string, channels: readonly ChannelInfo[]): string {

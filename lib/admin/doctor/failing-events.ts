@@ -5,8 +5,14 @@ import { getControlSubject } from '../../core/options/service.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
 import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { formatAge, formatCount } from '../../core/util/format.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import { findControl } from '../pauses/control-channel.js';
+import { readConcurrency } from '../shared/channel-reader.js';
+import { isInternal } from '../shared/internal-subscriptions.js';
+import type { Session } from '../shared/session.js';
+import { countRetries } from '../waiting/retry-counts.js';
 import { findProblems, isHandlerStall, toFinding } from './reported-problems.js';
+import { findHandler, toKey } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** Events that are past `maxDeliveries` and still unacked. */
@@ -23,9 +29,9 @@ export function checkRetrying(snapshot: Snapshot): Observation[] {
   const isWanted = (event: FailingEvent): boolean =>
     getKind(event) === 'retrying' && (event.isStalled === true || (event.forMs ?? Infinity) >= longFailureMs);
   return groupEvents(snapshot, isWanted).map((events) => {
-    const [{ service, subject, pattern = subject, sequence, forMs, error }] = events;
-    const { length } = events;
-    const count = Math.max(length, countFailing(snapshot, service, pattern));
+    const [{ sequence, forMs, error }] = events;
+    const counts = findSubscriptions(snapshot, events[0]).map((subscription) => countFailing(snapshot, subscription));
+    const count = Math.max(events.length, ...counts);
     const finding =
       forMs === undefined
         ? `${formatCount(count, 'event waits', 'events wait')} for another attempt (${error})`
@@ -34,11 +40,45 @@ export function checkRetrying(snapshot: Snapshot): Observation[] {
   });
 }
 
-/** Instances list only some of their failing events, but count all. */
-export function countFailing({ instances = [] }: Snapshot, service: string, subject: string): number {
-  return instances
-    .flatMap(({ handlers = [] }) => handlers)
-    .reduce((sum, one) => sum + (one.service === service && one.subject === subject ? one.failing : 0), 0);
+/**
+ * The unacked events that have failed. Retry records give the exact number. Without them it is the sum over the instances,
+ * which list only some of their events.
+ */
+export function countFailing(snapshot: Snapshot, subscription: SubscriptionFacts): number {
+  const listed = findReported(snapshot, subscription);
+  const recorded = snapshot.retryCounts?.get(toKey(subscription)) ?? 0;
+  const counted = recorded > 0 || listed.length === 0 ? recorded : sumFailing(snapshot, subscription);
+  return Math.min(subscription.unacked, Math.max(listed.length, counted));
+}
+
+function sumFailing({ instances = [] }: Pick<Snapshot, 'instances'>, subscription: SubscriptionFacts): number {
+  return instances.reduce((sum, instance) => sum + (findHandler(instance, subscription)?.failing ?? 0), 0);
+}
+
+/**
+ * Counts the retry records, and corrects the reports of instances with them: after an operator's retry, an instance
+ * does not learn that another has handled its event.
+ */
+export async function readRetryCounts(
+  session: Session,
+  snapshot: Snapshot,
+): Promise<Pick<Snapshot, 'retryCounts' | 'failing'>> {
+  const rows = snapshot.channels
+    .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))
+    .filter(({ subscription }) => subscription.unacked > 0 && !isInternal(subscription));
+  const retryCounts = new Map<string, number>();
+  const handled = new Set<FailingEvent>();
+  await inParallel(rows, readConcurrency, async ({ channel, subscription }) => {
+    const retries = await countRetries(session, channel, subscription).catch(() => undefined);
+    if (retries === undefined) return;
+    retryCounts.set(toKey(subscription), retries.count);
+    if (sumFailing(snapshot, subscription) <= retries.count) return;
+    const recorded = findReported(snapshot, subscription).filter(({ hasRecord }) => hasRecord === true);
+    await Promise.allSettled(
+      recorded.map(async (event) => (await retries.read(event.sequence)) === undefined && handled.add(event)),
+    );
+  });
+  return { retryCounts, failing: snapshot.failing?.filter((event) => !handled.has(event)) };
 }
 
 /** Handlers that do not return and that `findStall()` leaves out, such as those of parked and replayed events. */
@@ -95,7 +135,7 @@ export function findReported({ failing = [] }: Snapshot, subscription: Subscript
 }
 
 /** `retries` skips an event that is nearly due, and the dashboard shows a report for up to 30 s. */
-export function isInLongBackoff({ hasRecord, retryInMs = 0 }: FailingEvent): boolean {
+export function isInLongBackoff({ hasRecord, retryInMs = 0 }: Pick<FailingEvent, 'hasRecord' | 'retryInMs'>): boolean {
   return hasRecord === true && retryInMs > 30_000;
 }
 
@@ -128,8 +168,12 @@ function groupEvents(snapshot: Snapshot, isWanted: (event: FailingEvent) => bool
   return [...groups.values()];
 }
 
-function isEventAcked({ channels }: Snapshot, event: FailingEvent): boolean {
-  const own = channels.flatMap(({ subscriptions }) => subscriptions.filter((one) => isSubscriptionFor(one, event)));
+function findSubscriptions({ channels }: Snapshot, event: FailingEvent): SubscriptionFacts[] {
+  return channels.flatMap(({ subscriptions }) => subscriptions.filter((one) => isSubscriptionFor(one, event)));
+}
+
+function isEventAcked(snapshot: Snapshot, event: FailingEvent): boolean {
+  const own = findSubscriptions(snapshot, event);
   return own.length > 0 && own.every((one) => isAcked(one, event.sequence));
 }
 

@@ -12,7 +12,7 @@ import { adviseOnUnclaimed, findCrashLoop } from './crash-loops.js';
 import { checkFailing, checkHanging, checkRetrying, findStall, getServiceFlags } from './failing-events.js';
 import { checkNameClashes } from './name-clashes.js';
 import { checkHealth, findProblems } from './reported-problems.js';
-import { findPause, isPaused, isPausedInBroker, isPausedInInstance, nearLimit, toKey } from './snapshot.js';
+import { findPause, isLeftover, isPaused, isPausedInBroker, isPausedInInstance, nearLimit, toKey } from './snapshot.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 import {
   checkFailingParked,
@@ -311,9 +311,10 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   offline: {
     severity: 'error',
     title: 'Service down',
-    description: 'A durable has events to handle, and no instance reads it.',
+    description: 'A durable has events to handle, and no instance reads it: its service is down, or lacks the handler.',
     check: perSubscription((subscription, channel, service, snapshot) => {
       if (!isAbandoned(snapshot, subscription) || renamedTo(channel, service) !== undefined) return undefined;
+      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
       const moved = ' if it has moved to JetStream ("nestjs-stan migrate status"), start nothing here;';
       return {
         weight: subscription.total,
@@ -321,7 +322,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         remedy:
           `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
           `${adviseOnUnclaimed(snapshot, subscription)}otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
-        advice: `start the service${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
+        advice: `start the ${subscription.clientId === undefined ? 'service' : `instance "${subscription.clientId}"`}${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
       };
     }),
   },
@@ -329,10 +330,11 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   'schedule-missed': {
     severity: 'warning',
     title: 'Job is not running',
-    description: 'A `@StanCron` job has missed a due time, because no instance of its service runs.',
+    description: 'A `@StanCron` job has missed a due time, because no running instance has it.',
     check: perSubscription((subscription, _channel, _service, snapshot) => {
       const dueAt = findMissedRun(snapshot, subscription);
       if (dueAt === undefined) return undefined;
+      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
       return { finding: `it is offline, and has missed its run at ${formatTime(dueAt)}`, remedy: 'start the service' };
     }),
   },
@@ -341,11 +343,15 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'info',
     title: 'Service stopped',
     description: 'No instance reads a durable, which has no events to handle yet.',
-    check: perSubscription((subscription, _channel, _service, snapshot) =>
-      isIdleOffline(snapshot, subscription) && findMissedRun(snapshot, subscription) === undefined
-        ? { finding: 'it is offline, with no events to handle yet', remedy: 'start the service, unless it is retired' }
-        : undefined,
-    ),
+    check: perSubscription((subscription, _channel, _service, snapshot) => {
+      if (!isIdleOffline(snapshot, subscription) || findMissedRun(snapshot, subscription) !== undefined)
+        return undefined;
+      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
+      return {
+        finding: 'it is offline, with no events to handle yet',
+        remedy: 'start the service, unless it is retired',
+      };
+    }),
   },
 
   renamed: {
@@ -570,6 +576,23 @@ function findMissedRun(snapshot: Snapshot, subscription: SubscriptionFacts): str
   const dueAt = snapshot.schedules?.get(toKey(subscription))?.nextDueAt ?? '';
   const isMissed = isIdleOffline(snapshot, subscription) && Date.parse(dueAt) < (snapshot.reportedAtMs ?? Date.now());
   return isMissed ? dueAt : undefined;
+}
+
+/** The handler may also belong to a deployment of the service that is down, so the rule keeps its severity. */
+function describeLeftover({ typedFlags = [] }: Snapshot, subscription: SubscriptionFacts): Observation {
+  const { subject, durableName = '', total } = subscription;
+  const flags = [formatShellOption('channel', subject), ...typedFlags];
+  const forget = formatShellCommand('nestjs-stan forget', [getServiceName(subscription)], flags);
+  const waiting = total === 0 ? '' : `, which has ${formatCount(total, 'event')} to handle`;
+  const restore = 'restore its handler, or start the deployment that has it; if it was removed on purpose';
+  return {
+    title: 'Durable without a handler',
+    isLeftover: true,
+    weight: total,
+    finding: `the service is running, but no instance has a handler for the durable "${durableName}"${waiting}`,
+    remedy: `${restore}: ${forget}`,
+    advice: `${restore}, forget the durable`,
+  };
 }
 
 /** `forget` rejects a whole service while it reads anything. */

@@ -1,3 +1,4 @@
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import type { GroupHandlers } from '../../core/instances/group-members.js';
 import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/instances/instance-query.js';
 import type { StanPause } from '../../core/instances/pauses.js';
@@ -35,6 +36,8 @@ export interface Snapshot {
   /** What running instances report. */
   readonly failing?: readonly FailingEvent[] | undefined;
   readonly instances?: readonly RunningInstance[] | undefined;
+  /** The retry records of each subscription by its `toKey()`, if its service keeps any. */
+  readonly retryCounts?: ReadonlyMap<string, number> | undefined;
   /** Instances that have recently ended without a shutdown, or do not respond. */
   readonly crashed?: readonly SeenInstance[] | undefined;
   /** By the `toKey()` of their subscription. */
@@ -102,7 +105,7 @@ export interface OutboxSnapshot extends OutboxStats {
 export const nearLimit = 0.8;
 
 /** What a rule has found. `weight` ranks the findings of a rule: a number of events, or a fraction of a limit. */
-export type Observation = Omit<Finding, 'severity' | 'rule' | 'title'> & { readonly weight?: number };
+export type Observation = Omit<Finding, 'severity' | 'rule'> & { readonly weight?: number };
 
 /** `isHeld`: an instance is running, so the pause is why the durable is offline. */
 export type StoredPause = StanPause & { readonly isHeld: boolean };
@@ -141,6 +144,27 @@ export function findHandler(
   return handlers.find(
     ({ service, subject }) => subject === subscription.subject && service === getServiceName(subscription),
   );
+}
+
+/**
+ * Whether an offline durable belongs to a running service that has no handler for it. Without a queue group, the durable
+ * of a stopped instance is offline beside those of the others, which is not that case.
+ */
+export function isLeftover({ channels, instances = [] }: Snapshot, subscription: SubscriptionFacts): boolean {
+  if (!subscription.isOffline || !subscription.isDurable) return false;
+  const service = getServiceName(subscription);
+  const handlers = instances.flatMap((instance) => instance.handlers ?? []).filter((one) => one.service === service);
+  const queue = replayedSubject(subscription.subject);
+  const isOwner = ({ subject, deadLetterSubject = queue }: ReportedHandler): boolean =>
+    subject === subscription.subject || (queue !== undefined && deadLetterSubject === queue);
+  if (handlers.some(isOwner)) return false;
+  const online = channels
+    .flatMap(({ subscriptions }) => subscriptions)
+    .filter((one) => !one.isOffline && getServiceName(one) === service);
+  // JetStream shows a reader for up to an ack wait after it has gone, but only while it has unacked events.
+  const isRunning =
+    handlers.length > 0 || online.some(({ unacked, deliveries }) => unacked === 0 || deliveries === undefined);
+  return isRunning && !online.some(({ subject }) => subject === subscription.subject);
 }
 
 /** With `perKey`, an instance receives every event and naks the excess, so its backlog is unacked instead of unsent. */

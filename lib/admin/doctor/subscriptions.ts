@@ -1,7 +1,7 @@
 import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type {
@@ -17,7 +17,7 @@ import { findCrashLoop } from './crash-loops.js';
 import type { ReadEventTime } from './event-times.js';
 import { countFailing, findReported, findStall, isInLongBackoff } from './failing-events.js';
 import { findProblems, isHandlerStall } from './reported-problems.js';
-import { filterByOwner, findHandler, findPause, hasUnackedBacklog, isPaused, toKey } from './snapshot.js';
+import { filterByOwner, findHandler, findPause, hasUnackedBacklog, isLeftover, isPaused, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
 
 /**
@@ -34,27 +34,23 @@ export async function describeSubscriptions(
     .filter(({ subject }) => !controls.has(subject))
     .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))
     .filter(({ subscription }) => !isInternal(subscription));
-  const rows = await inParallel(listed, 8, async ({ channel, subscription }) => {
+  const rows = listed.map(({ channel, subscription }) => {
     const lag = toServiceLag(subscription, snapshot.instances);
     const reported = timings.find(({ service, subject }) => service === lag.service && subject === lag.subject);
     const cron = subscription.isOffline ? snapshot.schedules?.get(toKey(subscription)) : undefined;
     const timing = { ...(cron !== undefined && { cron }), ...parseHandlerTiming(reported?.timing) };
     const instances = listInstances(subscription, snapshot.instances);
     const events = findReported(snapshot, subscription);
-    const counted = events.length === 0 ? 0 : Math.max(events.length, countFailing(snapshot, lag.service, lag.subject));
-    const deferred =
-      timing.backoffMs === undefined || hasUnackedBacklog(subscription, snapshot.instances)
-        ? 0
-        : await countDeferred(channel, subscription, instances, readTime);
-    const failing = Math.min(lag.unacked, Math.max(counted, deferred));
+    const failing = countFailing(snapshot, subscription);
     const failingEvents = events.slice(0, maxReportedPerHandler).map((event) => toFailingEventInfo(event, snapshot));
     const received = channel.isShared === true ? (subscription.deliveries ?? 0) + lag.behind : channel.lastSequence;
     const state = getState(snapshot, subscription, failing);
+    const leftover = state === 'offline' && isLeftover(snapshot, subscription) && { isLeftover: true as const };
     return {
       channel,
       subscription,
       state,
-      details: { ...lag, ...timing, instances, failing, failingEvents, received },
+      details: { ...lag, ...timing, instances, failing, failingEvents, received, ...leftover },
     };
   });
   rows.sort(
@@ -105,19 +101,6 @@ function listInstances(subscription: SubscriptionFacts, running: Snapshot['insta
     if (own === undefined) return [];
     return { clientId, handler: own.handler, running: own.running, waiting: own.waiting, failing: own.failing };
   });
-}
-
-/** A restart makes instances forget the events in backoff. Those are the old unacked events that no instance holds. */
-async function countDeferred(
-  channel: ChannelInfo,
-  { behind, unacked, handledUpTo, readers }: SubscriptionFacts,
-  instances: readonly SubscriptionInstance[],
-  readTime: ReadEventTime | undefined,
-): Promise<number> {
-  const count = instances.reduce((rest, { running, waiting }) => rest - running - waiting, unacked);
-  if (count <= 0 || behind > 0 || handledUpTo === undefined || instances.length === 0) return 0;
-  const oldest = await readTime?.(channel, handledUpTo + 1);
-  return oldest !== undefined && Date.now() - oldest.getTime() > (readers[0]?.ackWaitMs ?? 0) ? count : 0;
 }
 
 function toFailingEventInfo(event: FailingEvent, { reportedAtMs = Date.now() }: Snapshot): FailingEventInfo {

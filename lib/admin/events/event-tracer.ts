@@ -9,7 +9,6 @@ import {
 import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
-import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import { getServiceName, isAcked, ownSubscriptions } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
@@ -18,7 +17,7 @@ import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '..
 import { toCause } from '../dead-letters/dead-letter-entry.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
-import { isInLongBackoff, isSubscriptionFor } from '../doctor/failing-events.js';
+import { isInLongBackoff } from '../doctor/failing-events.js';
 import { readChannel, readConcurrency, readLast } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
@@ -26,6 +25,8 @@ import type { Deadline } from '../shared/deadline.js';
 import type { Failures } from '../shared/failures.js';
 import { isToolReader } from '../shared/internal-subscriptions.js';
 import { ignoreUnavailable, readChannels, requireChannel } from '../shared/session.js';
+import { readDeliveryStates } from './delivery-states.js';
+import type { DeliveryStates } from './delivery-states.js';
 
 export interface TraceSetup {
   readonly channel: ChannelInfo;
@@ -48,7 +49,7 @@ interface FoundDeadLetter {
 /** Works out the state of a channel's events at each service. */
 export class EventTracer {
   private queues: readonly string[] = [];
-  private failing: readonly FailingEvent[] = [];
+  private states: DeliveryStates = new Map();
   /** A dead-lettered event is acked too, so an ack means "handled" only if every queue was read in full. */
   private mayMissDeadLetters = false;
 
@@ -61,7 +62,9 @@ export class EventTracer {
   async trace(events: readonly StoredMessage[]): Promise<FoundEvent[]> {
     const { view } = this.context;
     const { subject, subscriptions } = this.setup.channel;
-    [this.queues, this.failing] = await Promise.all([this.indexQueues(), this.findFailing(events)]);
+    // An event is acked after its dead letter is stored, so the acks have to be read first.
+    this.states = await readDeliveryStates(this.context, this.setup.channel, events);
+    this.queues = await this.indexQueues();
     const all = await this.findDeadLetters(events);
     return inParallel(events, 8, async (event) => {
       const dead = filterByEvent(all, event);
@@ -73,6 +76,7 @@ export class EventTracer {
         storedAt: event.storedAt.toISOString(),
         headers: view.headers(event.headerText),
         payload: view.payload(event.data),
+        ...view.traceLink(event.headerText),
         services,
         deadLetters: dead.map(toEventDeadLetter),
       };
@@ -87,7 +91,9 @@ export class EventTracer {
       this.mayMissDeadLetters = true;
       failures.onUnavailable(name);
     };
-    const all = queue === undefined ? (this.setup.channels ?? (await readChannels(source, onUnavailable))) : [];
+    // The counters of an earlier list may be older than an ack that an instance has reported.
+    const listed = this.states.size === 0 ? this.setup.channels : undefined;
+    const all = queue === undefined ? (listed ?? (await readChannels(source, onUnavailable))) : [];
     const known =
       queue === undefined ? findDeadLetterChannels(all) : [await requireChannel(source, queue, ignoreUnavailable)];
     const channels = new Set([...known, ...findDeadLetterChannels(all, /dead/i)]);
@@ -116,19 +122,9 @@ export class EventTracer {
         ({ subject, eventSequence }) => subject === this.setup.channel.subject && sequences.has(eventSequence),
       );
       for await (const { deadLetter, ...entry } of index.load(driver, entries))
-        if (deadLetter !== undefined) found.push({ queue, deadLetter, ...entry });
+        if (deadLetter !== undefined) found.push({ deadLetter, ...entry });
     }
     return found.sort((one, other) => one.storedAt.getTime() - other.storedAt.getTime());
-  }
-
-  /** Asks the running instances, but only about events that may be unacked, since waiting for replies takes a second. */
-  private async findFailing(events: readonly StoredMessage[]): Promise<readonly FailingEvent[]> {
-    const { subject, subscriptions } = this.setup.channel;
-    const sequences = events
-      .map(({ sequence }) => sequence)
-      .filter((sequence) => subscriptions.some((one) => sequence <= one.lastSent && !isAcked(one, sequence)))
-      .slice(0, maxQueriedEvents);
-    return sequences.length === 0 ? [] : (await this.context.instances.query({ subject, sequences })).events;
   }
 
   private async describeAt(
@@ -140,8 +136,8 @@ export class EventTracer {
     const service = getServiceName(subscription);
     const position = { service, ...(pattern !== undefined && { pattern }), lastSent, unacked, offline };
     const state = await this.getState(subscription, event, dead);
-    const report = this.failing.find((one) => one.sequence === event.sequence && isSubscriptionFor(subscription, one));
-    if (state !== 'sent' || report === undefined) {
+    const report = this.states.get(subscription)?.get(event.sequence);
+    if (state !== 'sent' || typeof report !== 'object') {
       const isUnproven = subscription.startedAt === undefined && statesFromPosition.includes(state);
       return { ...position, state, ...(isUnproven && { mayPredateSubscription: true }) };
     }
@@ -167,7 +163,8 @@ export class EventTracer {
     if (last !== undefined) return 'dead-lettered';
     if (isBeforeStart(subscription, event)) return 'never-sent';
     if (event.sequence > subscription.lastSent) return 'not-sent';
-    if (!isAcked(subscription, event.sequence)) return 'sent';
+    const isKnownAcked = this.states.get(subscription)?.get(event.sequence) === 'acked';
+    if (!isKnownAcked && !isAcked(subscription, event.sequence)) return 'sent';
     return this.mayMissDeadLetters ? 'acked' : 'handled';
   }
 
@@ -208,8 +205,6 @@ export class EventTracer {
 
 /** A subscription's position is also past the events that it skipped when it started. */
 const statesFromPosition: readonly EventState[] = ['sent', 'acked', 'handled'];
-/** Keeps the query below the server's maximum payload. */
-const maxQueriedEvents = 1_000;
 const maxSearchedForCopy = 10_000;
 const clockSkewMs = 10_000;
 /** The search itself may have used up the time. */

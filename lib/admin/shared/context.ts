@@ -1,5 +1,6 @@
 import { hostname, userInfo } from 'node:os';
 import type { StanAdminLimits } from '../api/options.js';
+import type { ChannelList } from './channel-list.js';
 import type { EventView } from './event-view.js';
 import type { Instances } from './instances.js';
 import type { Session } from './session.js';
@@ -10,6 +11,7 @@ export interface AdminContext {
   readonly session: Session;
   readonly monitoringUrls: readonly string[];
   readonly instances: Instances;
+  readonly channelList: ChannelList;
   readonly stores: readonly Store[];
   readonly view: EventView;
   readonly limits: Readonly<Record<keyof StanAdminLimits, number>>;

@@ -11,19 +11,33 @@ import { newerDeadLetterVersion } from '../../core/dead-letters/dead-letter.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import type { PayloadView } from '../api/common.js';
 import type { StanAdminRedaction } from '../api/options.js';
+import { formatTraceUrl } from './trace-url.js';
 
 type Headers = Readonly<Record<string, string>>;
 
-/** Applies the options `redact` and `limits.payloadBytes`. Everything that is searched or returned passes through it. */
+/** Applies `redact`, `limits.payloadBytes` and `traceUrl`. Everything that is searched or returned passes through it. */
 export class EventView {
   constructor(
     private readonly redact: StanAdminRedaction | undefined,
     private readonly maxBytes: number,
+    private readonly traceTemplate?: string,
   ) {}
 
   headers(stored: Headers | string): Headers {
     const headers = typeof stored === 'string' ? Object.fromEntries(decodeHeaders(stored)) : stored;
     return this.redact?.headers(headers) ?? headers;
+  }
+
+  /** The field `traceUrl` of an event, if it has a trace. */
+  traceLink(stored: Headers | string): { readonly traceUrl?: string } {
+    const { traceTemplate: template } = this;
+    const traceUrl = template === undefined ? undefined : formatTraceUrl(template, this.headers(stored)['traceparent']);
+    return traceUrl === undefined ? {} : { traceUrl };
+  }
+
+  /** An error text as a search may see it. */
+  searchedError(text: string): string {
+    return this.redact?.searchedError?.(text) ?? text;
   }
 
   /** The whole payload after redaction; `undefined` if it is hidden. */

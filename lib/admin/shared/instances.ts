@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Driver } from '../../core/driver/driver.js';
+import type { InstanceActivity } from '../../core/instances/activity.js';
 import { discoverySubject, MemberDiscovery } from '../../core/instances/group-members.js';
 import type { GroupHandlers } from '../../core/instances/group-members.js';
-import { parsePresence, queryInstances } from '../../core/instances/instance-query.js';
+import { parsePresence, queryActivity, queryInstances } from '../../core/instances/instance-query.js';
 import { InstanceRoster } from './instance-roster.js';
 import type { Session } from './session.js';
 
@@ -14,6 +15,7 @@ export class Instances {
   private readonly listeners = new Set<(data: Uint8Array) => void>();
   /** A driver cannot close a discovery subscription, so all queries share one. */
   private readonly senders = new WeakMap<Driver, (data: Buffer) => void>();
+  private activityQuery: Promise<readonly InstanceActivity[]> | undefined;
 
   constructor(private readonly session: Session) {
     this.listeners.add((data) => {
@@ -27,6 +29,14 @@ export class Instances {
     for (const { runId, services } of reports.instances)
       if (runId !== undefined) this.roster.record({ runId, services, isStopping: false }, Date.now());
     return reports;
+  }
+
+  /** Concurrent calls share one query, and get the same array. */
+  queryActivity(): Promise<readonly InstanceActivity[]> {
+    this.activityQuery ??= this.withDiscovery((driver) => queryActivity(driver, this.session.cluster)).finally(() => {
+      this.activityQuery = undefined;
+    });
+    return this.activityQuery;
   }
 
   /** The handlers that each member of a queue group announces. */

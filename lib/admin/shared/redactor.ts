@@ -74,7 +74,7 @@ export class Redactor {
    * Parameters are found without a scheme, so that relative and nested URLs are covered. It also reads JSON text, in
    * which PHP escapes "/" and Go "&". A match never includes a quote or half of an escape.
    */
-  private redactUrls(original: string): string {
+  redactUrls(original: string): string {
     const text = original.replace(credentials, `$1${redacted}@`);
     let result = '';
     let copiedUpTo = 0;

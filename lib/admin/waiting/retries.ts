@@ -1,41 +1,66 @@
-import type { RetryRecord } from '../../core/driver/waiting-stream.js';
+import type { RetryRecord, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { formatCount } from '../../core/util/format.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type * as Api from '../api/retries.js';
 import * as is from '../shared/arguments.js';
+import { readConcurrency } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
 import { describeBrokerFailure, Failures, isBrokerFailure } from '../shared/failures.js';
-import { readChannels } from '../shared/session.js';
+import { RetryGrouping } from './retry-groups.js';
+import { RetryIndex } from './retry-index.js';
 
 export class Retries implements Api.StanAdminRetries {
+  /** By service. */
+  private readonly indexes = new Map<string, RetryIndex>();
+
   constructor(private readonly context: AdminContext) {}
 
   async list(query: Api.RetryQuery = {}): Promise<Api.RetryPage> {
     is.assertArguments('retries.list', query, { ...filterRules, service: name, limit: is.paging.limit, cursor });
     const { session, limits } = this.context;
     if (!session.isJetStream) return { items: [], unavailable: [] };
+    await session.connect();
     const { limit = is.defaultLimit } = query;
     const [, afterRevision = '0', fromService = ''] = cursorFormat.exec(query.cursor ?? '') ?? [];
-    const { driver } = await session.connect();
     const failures = new Failures();
     const deadline = new Deadline(limits.timeMs);
+    const matches = this.toFilter(query);
     const items: Api.RetryItem[] = [];
     /** Resolves with the cursor if it stops before the end. */
     const read = async (service: string): Promise<string | undefined> => {
-      const start = service === fromService ? Number(afterRevision) : 0;
-      let after = start;
-      for await (const { revision, record } of driver.getWaitingStream?.(service).list(start, toFilter(query)) ?? []) {
-        const isFull = record !== undefined && items.length === limit;
-        if (isFull || (after > start && deadline.isOver)) return `${after}:${service}`;
-        if (record !== undefined) items.push(toItem(service, record));
-        after = revision;
+      const { stream, index } = await this.open(service);
+      let after = service === fromService ? Number(afterRevision) : 0;
+      const isWanted = (stored: StoredRetry): boolean => stored.revision > after && matches(stored);
+      for (;;) {
+        // One more than the limit shows whether there is a next page.
+        let needed = limit + 1 - items.length;
+        const isEnough = (batch: readonly StoredRetry[]): boolean =>
+          (needed -= batch.filter(isWanted).length) <= 0 || deadline.isOver;
+        const isComplete = await index.refresh(stream, isEnough);
+        const { records, revision } = index;
+        const candidates = await stream.omitAcked(records.filter(isWanted));
+        while (candidates.length > 0) {
+          const chunk = candidates.splice(0, limit + 1 - items.length);
+          const isCurrent = await inParallel(chunk, readConcurrency, (stored) => index.check(stream, stored));
+          for (const [position, stored] of chunk.entries()) {
+            if (isCurrent[position] === true) {
+              if (items.length === limit) return `${after}:${service}`;
+              items.push(toItem(service, stored.record));
+            }
+            after = stored.revision;
+          }
+          if (deadline.isOver && candidates.length > 0) return `${after}:${service}`;
+        }
+        if (isComplete) return undefined;
+        after = Math.max(after, revision);
+        if (deadline.isOver) return `${after}:${service}`;
       }
-      return undefined;
     };
     for (const service of query.service === undefined ? await this.listServices(failures) : [query.service]) {
       if (service < fromService) continue;
@@ -43,6 +68,32 @@ export class Retries implements Api.StanAdminRetries {
       if (next !== undefined) return { items, next, unavailable: failures.list };
     }
     return { items, unavailable: failures.list };
+  }
+
+  async groups(query: Api.RetryGroupQuery = {}): Promise<Api.RetryGroupPage> {
+    const rules = { ...filterRules, ...is.paging, service: name, by: is.oneOf('error', 'key') };
+    is.assertArguments('retries.groups', query, rules);
+    const { session, limits } = this.context;
+    if (!session.isJetStream) return { items: [], total: 0, partial: false, unavailable: [] };
+    await session.connect();
+    const failures = new Failures();
+    const deadline = new Deadline(limits.timeMs);
+    const grouping = new RetryGrouping();
+    const matches = this.toFilter(query, grouping);
+    let partial = false;
+    const read = async (service: string): Promise<Api.RetryGroup[]> => {
+      const { stream, index } = await this.open(service);
+      if (!(await index.refresh(stream, () => deadline.isOver))) partial = true;
+      const { records, revision } = index;
+      return grouping.group(service, await stream.omitAcked(records.filter(matches)), query.by ?? 'error', revision);
+    };
+    const services = query.service === undefined ? await this.listServices(failures) : [query.service];
+    const found = await inParallel(services, 8, (service) =>
+      failures.attempt('broker', `the retries of "${service}"`, () => read(service)),
+    );
+    const groups = found.flatMap((ofService) => ofService ?? []).sort((one, other) => other.count - one.count);
+    const total = groups.reduce((sum, { count }) => sum + count, 0);
+    return { ...is.slicePage(groups, query), total, partial, unavailable: failures.list };
   }
 
   async retry(request: Api.RetryRequest): Promise<Api.RetryActionResult> {
@@ -56,27 +107,35 @@ export class Retries implements Api.StanAdminRetries {
   }
 
   private async redeliver(request: Api.RetryRequest, deadLetterBy: string | undefined): Promise<Api.RetryActionResult> {
-    const stream = (await this.context.session.connect()).driver.getWaitingStream?.(request.service);
-    if (stream === undefined)
-      throw new AdminError('STAN_REJECTED', 'NATS Streaming keeps no retry records; they need JetStream');
-    const counts = { done: 0, due: 0, kept: 0 };
+    const { stream, index } = await this.open(request.service);
+    // Without `upTo`, a repeated call would also select the events that have failed again.
+    const deadline = new Deadline(request.upTo === undefined ? Infinity : this.context.limits.timeMs);
+    const counts = { done: 0, due: 0, kept: 0, remaining: 0 };
+    const redeliver = async (stored: StoredRetry): Promise<keyof typeof counts> => {
+      if (deadLetterBy !== undefined && !stored.record.canDeadLetter) return 'kept';
+      if (deadline.isOver && counts.done > 0) return 'remaining';
+      if (!(await stream.redeliver(stored, deadLetterBy))) return 'due';
+      index.remove(stored);
+      return 'done';
+    };
     try {
-      for await (const stored of stream.list(0, toFilter(request))) {
-        if (stored.record === undefined) continue;
-        if (deadLetterBy !== undefined && !stored.record.canDeadLetter) counts.kept += 1;
-        else counts[(await stream.redeliver(stored, deadLetterBy)) ? 'done' : 'due'] += 1;
-      }
+      await index.refresh(stream, () => false);
+      const selected = await stream.omitAcked(index.records.filter(this.toFilter(request)));
+      await inParallel(selected, redeliveryConcurrency, async (stored) => {
+        const outcome = await redeliver(stored);
+        counts[outcome] += 1;
+      });
     } catch (cause) {
       if (!isBrokerFailure(cause)) throw cause;
       const message = `stopped after ${formatCount(counts.done, 'event')}: ${describeBrokerFailure(cause)}`;
       throw new AdminError('STAN_UNAVAILABLE', message, { cause });
     }
-    const { done, due, kept } = counts;
+    const { done, due, kept, remaining } = counts;
     const warnings = [
       ...(due > 0 ? [`skipped ${formatCount(due, 'event')} that may be running, being due or overdue`] : []),
       ...(kept > 0 ? [`skipped ${formatCount(kept, 'event')} of a handler without the option deadLetter`] : []),
     ];
-    return { done, remaining: 0, ...(done + due + kept === 0 ? await this.explainNoMatch(request) : { warnings }) };
+    return { done, remaining, ...(done + due + kept === 0 ? await this.explainNoMatch(request) : { warnings }) };
   }
 
   private async explainNoMatch({
@@ -94,13 +153,44 @@ export class Retries implements Api.StanAdminRetries {
   }
 
   private async listServices(failures: Failures): Promise<string[]> {
-    const channels = await readChannels(await this.context.session.channels(), failures.onUnavailable);
+    const channels = await this.context.channelList.read(failures.onUnavailable);
     const groups = channels.flatMap(({ subscriptions }) => subscriptions.filter(({ queueGroup }) => queueGroup));
     return [...new Set(groups.map(getServiceName))].sort();
+  }
+
+  private async open(service: string): Promise<{ stream: WaitingStream; index: RetryIndex }> {
+    const stream = (await this.context.session.connect()).driver.getWaitingStream?.(service);
+    if (stream === undefined)
+      throw new AdminError('STAN_REJECTED', 'NATS Streaming keeps no retry records; they need JetStream');
+    // A caller may pass any name.
+    if (this.indexes.size >= maxIndexes && !this.indexes.has(service)) this.indexes.clear();
+    const index = this.indexes.get(service) ?? new RetryIndex();
+    this.indexes.set(service, index);
+    return { stream, index };
+  }
+
+  private toFilter(query: Api.RetryQuery, grouping = new RetryGrouping()): (stored: StoredRetry) => boolean {
+    const { subject = '>', key, keys, sequences, group, q, upTo = Infinity } = query;
+    const selected = sequences === undefined ? undefined : new Set(sequences);
+    const contains = (record: RetryRecord, text: string): boolean =>
+      [record.subject, record.key ?? '', this.context.view.searchedError(record.error)].some((field) =>
+        field.toLowerCase().includes(text),
+      );
+    return ({ record, revision }) =>
+      revision <= upTo &&
+      covers(subject, record.subject) &&
+      record.key === (key ?? record.key) &&
+      keys?.some((one) => one === record.key) !== false &&
+      selected?.has(record.sequence) !== false &&
+      (group === undefined || grouping.getId(record, 'error') === group || grouping.getId(record, 'key') === group) &&
+      (q === undefined || contains(record, q.toLowerCase()));
   }
 }
 
 const maxUserLength = 200;
+const maxIndexes = 1_000;
+/** Each redelivery takes three requests in a row. */
+const redeliveryConcurrency = 128;
 
 /** The last revision that was read, and its service. */
 const cursorFormat = /^(\d{1,15}):(.+)$/s;
@@ -109,17 +199,16 @@ const cursor: is.Rule = {
   accepts: (value) => is.text.accepts(value) && cursorFormat.test(value as string),
 };
 const name: is.Rule = { expected: 'a name, not empty', accepts: (value) => is.text.accepts(value) && value !== '' };
-const filterRules = { subject: is.pattern, key: is.text, keys: is.listOf(is.text), sequences: is.listOf(is.sequence) };
+const filterRules = {
+  subject: is.pattern,
+  key: is.text,
+  keys: is.listOf(is.text),
+  sequences: is.listOf(is.sequence),
+  group: is.text,
+  q: is.text,
+  upTo: is.sequence,
+};
 const requestRules = { ...filterRules, service: is.required(name) };
-
-function toFilter({ subject = '>', key, keys, sequences }: Api.RetryQuery): (record: RetryRecord) => boolean {
-  const selected = sequences === undefined ? undefined : new Set(sequences);
-  return (record) =>
-    covers(subject, record.subject) &&
-    record.key === (key ?? record.key) &&
-    keys?.some((one) => one === record.key) !== false &&
-    selected?.has(record.sequence) !== false;
-}
 
 function toItem(service: string, record: RetryRecord): Api.RetryItem {
   const { subject, sequence, key, failures, error, since, retryAt, deadLetterBy } = record;

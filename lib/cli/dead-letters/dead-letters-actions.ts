@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DeadLetterActionRequest, DeadLetterActionResult, StanAdmin } from '../../admin/index.js';
-import { errorText } from '../../core/errors/describe.js';
+import { errorText, listed } from '../../core/errors/describe.js';
 import { formatOutcome } from '../../core/util/format.js';
 import { printWarnings, withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
@@ -56,7 +56,8 @@ export interface AddOptions extends ConnectionFlags {
 export function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> {
   return withQueue(options, io, async ({ deadLetters }) => {
     const { service, subject, all } = options;
-    const { queue, open, done, entries } = await deadLetters.export({ service, queue: subject, all });
+    const { queues, warnings, open, done, entries } = await deadLetters.export({ service, queue: subject, all });
+    const hasSeveral = queues.length > 1;
     const now = io.now();
     let unreadable = 0;
     async function* convert<Row>(
@@ -70,12 +71,15 @@ export function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> 
     if (options.json === true) await printJsonList(io, convert(entryAsJson));
     else {
       const rows: string[][] = [];
-      for await (const row of convert(entryRow)) rows.push(row);
-      if (rows.length > 0) printTable(io, entryColumns, rows);
+      const toRow: typeof entryRow = (entry) => [...(hasSeveral ? [entry.queue] : []), ...entryRow(entry, now)];
+      for await (const row of convert(toRow)) rows.push(row);
+      if (rows.length > 0) printTable(io, [...(hasSeveral ? [{ title: 'QUEUE' }] : []), ...entryColumns], rows);
     }
-    printLine(io.stderr, `${open} open, ${done} done on "${queue}"`);
+    printLine(io.stderr, `${open} open, ${done} done on ${listed(queues.map((queue) => `"${queue}"`))}`);
+    printWarnings(io, warnings);
     if (unreadable > 0) printLine(io.stderr, `${unreadable} of the listed entries cannot be read as dead letters`);
-    if (open + done === 0 && isUnmonitored(options)) printLine(io.stderr, emptyChannel);
+    const isGuessed = subject !== undefined || warnings.length > 0;
+    if (open + done === 0 && isUnmonitored(options) && isGuessed) printLine(io.stderr, emptyChannel);
   });
 }
 
@@ -210,9 +214,10 @@ function printSteps({ steps, remaining, warnings }: DeadLetterActionResult, opti
   const { json, dryRun = false } = options;
   printWarnings(io, warnings);
   if (json === true)
-    printJson(io, { dryRun, steps: steps.map(({ sequence, action, to }) => ({ sequence, action, to })) });
+    printJson(io, { dryRun, steps: steps.map(({ queue, sequence, action, to }) => ({ queue, sequence, action, to })) });
   else {
-    for (const step of steps) printLine(io.stdout, `${dryRun ? 'would be: ' : ''}${describeStep(step)}`);
+    const hasSeveral = steps.some(({ queue }) => queue !== steps[0]?.queue);
+    for (const step of steps) printLine(io.stdout, `${dryRun ? 'would be: ' : ''}${describeStep(step, hasSeveral)}`);
     printLine(io.stderr, `${steps.length} ${dryRun ? 'would be done (dry run)' : 'done'}`);
   }
   if (remaining > 0) printLine(io.stderr, `interrupted, with ${remaining} left`);

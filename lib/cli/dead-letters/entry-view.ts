@@ -15,8 +15,9 @@ const maxCauseLength = 60;
 
 /** The `--json` form of an entry: the whole dead letter and its state. */
 export function entryAsJson(entry: StoredDeadLetter, now: Date): Record<string, unknown> {
-  const { sequence, storedAt, deadLetter, done, bytes } = entry;
+  const { queue, sequence, storedAt, deadLetter, done, bytes } = entry;
   return {
+    queue,
     sequence,
     state: done?.action ?? 'open',
     storedAt: storedAt.toISOString(),
@@ -31,6 +32,7 @@ export function describeEntry(entry: StoredDeadLetter, now: Date, withState = tr
   const { sequence, storedAt, deadLetter, done, bytes } = entry;
   const rows: [string, string][] = [
     ['dead letter', String(sequence)],
+    ['queue', entry.queue],
     [
       'state',
       done === undefined
@@ -61,9 +63,9 @@ function headerRows({ headers = {} }: DeadLetter): [string, string][] {
   return Object.entries(headers).map(([name, value]) => [`header ${name}`, value]);
 }
 
-export function describeStep({ sequence, action, to, bytes }: DeadLetterStep): string {
+export function describeStep({ queue, sequence, action, to, bytes }: DeadLetterStep, withQueue = false): string {
   const sent = to === undefined ? '' : ` to ${printable(to)} (${formatCount(bytes, 'byte')})`;
-  return `${sequence} ${action}${sent}`;
+  return `${sequence}${withQueue ? ` of ${printable(queue)}` : ''} ${action}${sent}`;
 }
 
 /** One row of the `list` table. */

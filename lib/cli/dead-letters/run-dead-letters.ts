@@ -66,8 +66,8 @@ function addRequesting(program: Command, io: CliIo): void {
 
 function withConnection(command: Command, io: CliIo): Command {
   command
-    .option('--service <name>', 'the service whose dead letters to use')
-    .option('--subject <subject>', 'the dead-letter subject itself, such as orders:dead', toSubject);
+    .option('--service <name>', 'the service whose dead letters to use, in all its queues')
+    .option('--subject <subject>', 'only this queue, such as orders:dead', toSubject);
   return addConnectionFlags(command, io).option('--json', 'print JSON');
 }
 

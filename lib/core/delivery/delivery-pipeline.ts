@@ -1,8 +1,11 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
+import { longRunMs } from '../instances/activity.js';
+import type { LongRun } from '../instances/activity.js';
 import type { RunningEvent } from '../instances/instance-query.js';
 import type { StartAt } from '../options/subscription.js';
 import { getConfiguredAckWaitMs } from '../options/timeout.js';
+import { realTimeOf } from '../util/clock.js';
 import { AckWaits } from './ack-waits.js';
 import { getMessageAttributes } from './delivery-event.js';
 import type { DeliveryPipelineSetup, DeliverySkippedEvent } from './delivery-event.js';
@@ -20,6 +23,7 @@ import type { EventOwner, TrackedEvent } from './tracked-event.js';
 /** The single entry point to a handler. It admits delivered, parked and replayed events to the scheduler. */
 export class DeliveryPipeline {
   readonly stalls: StallDetector;
+  readonly counts: Readonly<FailureHandler['counts']>;
   private readonly setup: DeliveryPipelineSetup;
   private readonly table: EventTable;
   private readonly guard: RedeliveryGuard;
@@ -60,6 +64,7 @@ export class DeliveryPipeline {
         this.ackWaits.extendNow();
       },
     );
+    this.counts = failures.counts;
     this.runner = new Runner(setup, this.scheduler, failures, this.ackWaits);
     this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }
@@ -91,6 +96,27 @@ export class DeliveryPipeline {
   /** Whether at least this many failed events count against `maxInFlight`. */
   hasFailedInFlight(count: number): boolean {
     return this.table.hasFailedInFlight(count);
+  }
+
+  /** See `RedeliveryGuard`. */
+  hasAcked(sequence: number, timestampNs: number): boolean {
+    return this.guard.hasAcked(sequence, timestampNs);
+  }
+
+  /** The runs that have taken a few seconds, longest first. */
+  listLongRuns(limit: number): LongRun[] {
+    const { clock, options, handlerName: handler, deadLetterRequests } = this.setup;
+    const nowMs = realTimeOf(clock).nowMs();
+    const takesRequests = options.deadLetter !== undefined && deadLetterRequests !== undefined;
+    const runs: LongRun[] = [];
+    for (const [{ event, message, lastAbort }, sinceMs] of this.runner.running) {
+      const forMs = Math.round(nowMs - sinceMs);
+      if (forMs < longRunMs || runs.length === limit) break;
+      const { subject, sequence } = message;
+      const canCancel = takesRequests && !event.isSettled();
+      runs.push({ subject, sequence, handler, forMs, key: event.key, canCancel, cancelledBy: lastAbort?.requestedBy });
+    }
+    return runs;
   }
 
   /** The events that wait here for the time of their retry. */

@@ -30,6 +30,8 @@ import type { Failure, TrackedEvent } from './tracked-event.js';
  * rejects.
  */
 export class FailureHandler {
+  /** The runs that have succeeded and failed. A `RetryLaterException` is neither. */
+  readonly counts = { handled: 0, failed: 0 };
   private readonly policy: FailurePolicy;
   /** Only with the option `sparesOutages`. */
   private readonly outages: OutageDetector | undefined;
@@ -56,6 +58,7 @@ export class FailureHandler {
 
   /** Call it before the ack. A `RetryLaterException` does not count as an earlier failure. */
   succeeded({ failure }: TrackedEvent): void {
+    this.counts.handled += 1;
     this.outages?.succeeded(failure === undefined || failure.deferMs !== undefined ? 0 : failure.deliveries);
   }
 
@@ -63,6 +66,7 @@ export class FailureHandler {
     const { event, replacedErrors: replaced } = run;
     const { options, classifier } = this.setup;
     const classified = classifyFailure({ error, replaced }, classifier);
+    if (classified.kind !== 'deferred') this.counts.failed += 1;
     if (classified.kind === 'deferred' && classified.throttles === true) this.onThrottle(event, classified.afterMs);
     if (event.isSettled()) {
       this.report(run, error, event.message.redeliveryCount + 1, 'lost');
@@ -151,6 +155,7 @@ export class FailureHandler {
   private async decodeFailed(event: TrackedEvent, cause: unknown): Promise<void> {
     const { message } = event;
     const policy = this.setup.options.onUndecodable;
+    this.counts.failed += 1;
     const error =
       isError(cause) && (cause instanceof UndecodablePayloadError || cause instanceof InvalidPayloadError)
         ? cause

@@ -31,6 +31,11 @@ export class RedeliveryGuard {
     return isHandled && message.isWantedAgain?.() !== true;
   }
 
+  /** False for an event that another instance has acked, and for an old one. */
+  hasAcked(sequence: number, timestampNs: number): boolean {
+    return this.handled.has(sequence, timestampNs);
+  }
+
   /** Call it for every arrival, since a server restart resets the position. */
   arrived(message: DriverMessage, isSettled: boolean): void {
     if (isSettled) this.position?.skipped(message);

@@ -86,6 +86,15 @@ export class StallDetector {
     return [...hanging.map(describeHanging), ...failed.map(describeFailed)];
   }
 
+  /** Counts the failing events, except those that are due and not here, since another instance may count them by now. */
+  countFailing(): number {
+    const nowMs = this.setup.clock.nowMs();
+    const isOwn = ({ isHere, ackDeadlineMs, failure: { atMs, deferMs } }: FailedEvent): boolean =>
+      isHere || (deferMs === undefined ? ackDeadlineMs : atMs + deferMs) > nowMs;
+    const hanging = this.findStalledRuns().map(({ event }) => event);
+    return new Set([...hanging, ...this.table.listFailed().filter(isOwn)]).size;
+  }
+
   /** The events that wait in a backoff. Those that are due are left out, since another instance may have them by now. */
   countDeferred(): number {
     const nowMs = this.setup.clock.nowMs();

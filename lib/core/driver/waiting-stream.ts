@@ -23,8 +23,29 @@ export interface WaitingStream {
    * one that does not match, was replaced or is known to be acked.
    */
   list(after: number, matches: (record: RetryRecord) => boolean): AsyncIterable<ListedRetry>;
+  /** `undefined` if the service has no such stream. Call it before the methods below. */
+  inspect(consumer?: ConsumerName): Promise<WaitingStreamState | undefined>;
+  /** Reads all records in a range of revisions, oldest first. Each batch has the revision that it has reached. */
+  scan(after: number, upTo: number): AsyncIterable<{ readonly revision: number; readonly records: StoredRetry[] }>;
+  /** The record of one event of a consumer, or else its newest record. */
+  readLast(consumer: ConsumerName, sequence?: number): Promise<StoredRetry | undefined>;
+  /** Leaves out the records whose consumer is gone, or has an ack floor past their event. */
+  omitAcked<Stored extends StoredRetry>(records: readonly Stored[]): Promise<Stored[]>;
   /** Has a waiting event redelivered now. Resolves with false if it may be running, or its record has changed. */
   redeliver(stored: StoredRetry, deadLetterBy: string | undefined): Promise<boolean>;
+}
+
+export interface ConsumerName {
+  readonly stream: string;
+  readonly name: string;
+}
+
+export interface WaitingStreamState {
+  /** Changes if the stream is recreated. */
+  readonly id: string;
+  readonly lastRevision: number;
+  /** The events that have a record, at the given consumer or at all. It includes those whose record was not deleted. */
+  readonly count: number;
 }
 
 /** A stored format; see CONTRIBUTING.md. Times are milliseconds since 1970. */
@@ -50,6 +71,8 @@ export interface RetryRecord {
 }
 
 export interface StoredRetry {
+  /** The same for all revisions of an event's record. */
+  readonly id: string;
   readonly revision: number;
   readonly record: RetryRecord;
   /** The server's count of deliveries when it was written. */

@@ -2,7 +2,11 @@ import { randomUUID } from 'node:crypto';
 
 import type { Driver } from '../driver/driver.js';
 import { systemClock } from '../util/clock.js';
+import { isInstanceActivity } from './activity.js';
+import type { InstanceActivity } from './activity.js';
 import { discoverySubject } from './group-members.js';
+import { hasTypes, toFields } from './reply-fields.js';
+import type { Fields } from './reply-fields.js';
 import { decodeProblem, encodeProblem } from './reported-problem.js';
 import type { ReportedProblem } from './reported-problem.js';
 
@@ -84,18 +88,25 @@ export interface ReportedHandler {
   readonly waiting: number;
   /** Those that wait in the process for the time of a retry. Releases before 0.4.0 omit it. */
   readonly delayed?: number;
+  /** See `StallDetector.countFailing()`. In 0.3.0 it includes events that have gone to another instance. */
   readonly failing: number;
   /** The lowest sequences among the unacked events that it accounts for; see `StallDetector.listHeld()`. */
   readonly held?: readonly number[];
+  /** Those of the query's filter that it remembers having acked. */
+  readonly acked?: readonly number[] | undefined;
+  /** Releases before 0.4.0 do not send it. */
+  readonly deadLetterSubject?: string | undefined;
 }
 
 /**
  * Selects events of one subject by sequence. A query without it selects all; that of an older release selects the events
  * that are stalled, past their `maxDeliveries`, or have been failing for two minutes.
  */
-interface EventFilter {
+export interface EventFilter {
   readonly subject: string;
   readonly sequences: readonly number[];
+  /** The timestamp of each sequence, to ask which of the events were acked. */
+  readonly timestampsNs?: readonly number[] | undefined;
 }
 
 /** An instance reports at most this many events per handler: hanging ones first, then the lowest sequences. */
@@ -112,19 +123,28 @@ type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
  * Replies to queries for as long as the driver is connected. Returns the function that announces the instance.
  * @param describe - returns undefined to send no reply
  * @param list - the failing events of each handler
+ * @param getActivity - omitted by an instance without handlers
  */
 export function serveFailingEvents(
   driver: DiscoveryDriver,
   cluster: string,
-  describe: () => RunningInstance | undefined,
+  describe: (filter: EventFilter | undefined) => RunningInstance | undefined,
   list: () => readonly (readonly FailingEvent[])[],
   listRunning: () => readonly RunningEvent[] = () => [],
+  getActivity?: () => InstanceActivity,
 ): (presence: Presence) => void {
   const send = driver.openDiscovery(discoverySubject, (data) => {
-    const { failingQuery: id, cluster: queried, filter, stalls, all } = parseObject(data);
-    if (typeof id !== 'string' || queried !== cluster) return;
+    const { failingQuery: id, activityQuery, cluster: queried, filter, stalls, all } = parseObject(data);
+    if (queried !== cluster) return;
+    // The server disconnects a client that exceeds its maximum payload.
+    const maxBytes = driver.maxDataBytes(discoverySubject, 0) ?? 0;
+    if (typeof activityQuery === 'string' && getActivity !== undefined) {
+      const reply = encodeActivity(activityQuery, getActivity(), maxBytes);
+      if (reply.length <= maxBytes) send(reply);
+    }
+    if (typeof id !== 'string') return;
     const isSelected = all === true && filter === undefined ? () => true : toPredicate(filter, stalls === true);
-    const described = describe();
+    const described = describe(isEventFilter(filter) ? filter : undefined);
     if (described === undefined) return;
     let instance = { ...described, problems: described.problems?.map(encodeProblem) };
     let events = list().flatMap((ofHandler) =>
@@ -135,8 +155,6 @@ export function serveFailingEvents(
     );
     const isNamed = toFilterPredicate(filter);
     let running = isNamed === undefined ? [] : listRunning().filter(isNamed);
-    // The server disconnects a client that exceeds its maximum payload.
-    const maxBytes = driver.maxDataBytes(discoverySubject, 0) ?? 0;
     const encode = (): Buffer => Buffer.from(JSON.stringify({ failingReply: id, events, instance, running }));
     if (encode().length > maxBytes)
       instance = { ...instance, handlers: undefined, problems: instance.problems?.slice(0, 1) };
@@ -146,6 +164,14 @@ export function serveFailingEvents(
     if (reply.length <= maxBytes && (events.length > 0 || stalls === true)) send(reply);
   });
   return (presence) => send(Buffer.from(JSON.stringify({ presence, cluster })));
+}
+
+/** Keeps only the longest run of each handler if all would not fit. */
+function encodeActivity(id: string, activity: InstanceActivity, maxBytes: number): Buffer {
+  const whole = Buffer.from(JSON.stringify({ activityReply: id, activity }));
+  if (whole.length <= maxBytes) return whole;
+  const handlers = activity.handlers.map((handler) => ({ ...handler, runs: handler.runs?.slice(0, 1) }));
+  return Buffer.from(JSON.stringify({ activityReply: id, activity: { ...activity, handlers } }));
 }
 
 /** An instance announces its start and its shutdown, so that `doctor` can tell a crash from a deploy. */
@@ -188,11 +214,24 @@ export async function queryInstances(
     }
   });
   send(Buffer.from(JSON.stringify({ failingQuery: id, cluster, filter, stalls: true, all: true })));
-  await new Promise<void>((resolve) => void systemClock.startTimer(replyTimeoutMs, resolve));
+  await waitForReplies();
   return { events: [...found.values()].sort((one, other) => one.sequence - other.sequence), instances, running };
 }
 
-const replyTimeoutMs = 1_000;
+/** Asks all running instances what they are doing, and collects replies for a second. Releases before 0.4.0 send none. */
+export async function queryActivity(driver: DiscoveryDriver, cluster: string): Promise<InstanceActivity[]> {
+  const id = randomUUID();
+  const byRun = new Map<string, InstanceActivity>();
+  const send = driver.openDiscovery(discoverySubject, (data) => {
+    const { activityReply, activity } = parseObject(data);
+    if (activityReply === id && isInstanceActivity(activity)) byRun.set(activity.runId, activity);
+  });
+  send(Buffer.from(JSON.stringify({ activityQuery: id, cluster })));
+  await waitForReplies();
+  return [...byRun.values()];
+}
+
+const waitForReplies = (): Promise<void> => new Promise((resolve) => void systemClock.startTimer(1_000, resolve));
 
 /** An event that has been failing for this long is reported even if other events succeed. */
 export const longFailureMs = 120_000;
@@ -237,10 +276,8 @@ function isRunningInstance(value: unknown): value is RunningInstance {
     handlers = [],
     problems = [],
   } = toFields(value);
-  const isHandler = ({ service, subject, handler, running, waiting, failing, held = [] }: Fields): boolean =>
-    Array.isArray(held) && hasTypes([service, subject, handler], [running, waiting, failing]);
   if (!Array.isArray(timings) || timings.includes(null)) return false;
-  if (!Array.isArray(handlers) || !handlers.map(toFields).every(isHandler)) return false;
+  if (!Array.isArray(handlers) || !handlers.map(toFields).every(isReportedHandler)) return false;
   if (!Array.isArray(problems)) return false;
   return Array.isArray(services) && hasTypes([control, clientId, runId, ...(services as unknown[])], []);
 }
@@ -251,16 +288,29 @@ function isRunningEvent(value: unknown): value is RunningEvent {
   return hasTypes([service, subject, stored['subject']], [sequence, stored['sequence']]);
 }
 
+function isReportedHandler(fields: Fields): boolean {
+  const {
+    service,
+    subject,
+    handler,
+    running,
+    waiting,
+    failing,
+    held = [],
+    acked = [],
+    deadLetterSubject = '',
+  } = fields;
+  const texts = [service, subject, handler, deadLetterSubject];
+  return Array.isArray(held) && Array.isArray(acked) && hasTypes(texts, [running, waiting, failing]);
+}
+
+function isEventFilter(value: unknown): value is EventFilter {
+  const { subject, sequences, timestampsNs = [] } = toFields(value);
+  return Array.isArray(sequences) && Array.isArray(timestampsNs) && hasTypes([subject], sequences);
+}
+
 function isFailingEvent(value: unknown): value is FailingEvent {
   const { service, subject, error, handler = '', sequence, deliveries, ...rest } = toFields(value);
   const { maxDeliveries = 0, forMs = 0, retryInMs = 0 } = rest;
   return hasTypes([service, subject, error, handler], [sequence, deliveries, maxDeliveries, forMs, retryInMs]);
-}
-
-type Fields = Readonly<Record<string, unknown>>;
-
-const toFields = (value: unknown): Fields => (value ?? {}) as Fields;
-
-function hasTypes(texts: readonly unknown[], integers: readonly unknown[]): boolean {
-  return texts.every((field) => typeof field === 'string') && integers.every(Number.isSafeInteger);
 }

@@ -12,7 +12,7 @@ import type {
   RequestAttributes,
   StanTelemetry,
 } from '../options/server-and-client.js';
-import { decodeHeaders } from '../payload/headers.js';
+import { decodeHeaders, parseTraceparent } from '../payload/headers.js';
 
 /** Isolates the user's telemetry: its errors are only reported, and the wrapped operation runs exactly once. */
 export class GuardedTelemetry {
@@ -121,11 +121,8 @@ export function getServerAddress(servers: readonly string[]): ServerAddress {
   return { serverAddress: hostname, serverPort: port === '' ? undefined : Number(port) };
 }
 
-/** W3C trace context: version, trace id, parent id, flags; an id of zeros is none. */
-const traceparent = /^[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}/;
-
 /** The trace id in an event's headers, if any. */
 export function parseTraceId(headerText: string): string | undefined {
   if (!headerText.includes('traceparent=')) return undefined;
-  return traceparent.exec(decodeHeaders(headerText).get('traceparent') ?? '')?.[1];
+  return parseTraceparent(decodeHeaders(headerText).get('traceparent'));
 }

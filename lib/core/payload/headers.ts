@@ -214,3 +214,11 @@ export function encodeWithAdded(
 function getDropOrder(name: string): number {
   return dispensable.indexOf(name);
 }
+
+/** W3C trace context: version, trace id, parent id, flags; an id of zeros is none. */
+const traceparent = /^[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}/;
+
+/** The trace id in a `traceparent` header, if it is valid. */
+export function parseTraceparent(header: string | undefined): string | undefined {
+  return traceparent.exec(header ?? '')?.[1];
+}

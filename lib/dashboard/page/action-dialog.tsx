@@ -94,7 +94,7 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
         <div class="row">
           <span class="grow dim small">Recorded as {info.user}</span>
           <button type="button" onClick={cancel}>
-            {{ confirming: 'Cancel', running: 'Stop', stopping: 'Stopping…' }[phase]}
+            {{ confirming: action.dismissLabel ?? 'Cancel', running: 'Stop', stopping: 'Stopping…' }[phase]}
           </button>
           <button class={action.isDestructive ? 'danger' : 'primary'} aria-disabled={phase !== 'confirming'}>
             {phase === 'confirming' ? action.confirmLabel : 'Working…'}

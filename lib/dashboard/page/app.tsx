@@ -13,6 +13,7 @@ import { capitalize, formatNumber, formatOutcome, formatTime, timeZone } from '.
 import { href, useLocation } from './location.js';
 import { OverviewScreen } from './overview.js';
 import { mayHoldDeadLetters } from './queue.js';
+import { SchedulesScreen } from './schedules.js';
 import { SessionContext } from './session.js';
 import type { Action, Session } from './session.js';
 import { SubscriptionScreen } from './subscription.js';
@@ -24,6 +25,7 @@ const screens = [
   { path: '', title: 'Overview', Screen: OverviewScreen },
   { path: 'dead-letters', title: 'Dead letters', Screen: DeadLettersScreen, getCount: countDeadLetters },
   { path: 'waiting', title: 'Waiting', Screen: WaitingScreen, getCount: countWaiting },
+  { path: 'schedules', title: 'Schedules', Screen: SchedulesScreen },
   { path: 'find', title: 'Find', Screen: FindScreen },
 ];
 const subscriptionScreen = { path: 'subscription', title: 'Subscription', Screen: SubscriptionScreen };

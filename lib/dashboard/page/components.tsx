@@ -90,6 +90,63 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
+interface CardProps {
+  title: string;
+  hint?: ComponentChildren;
+  aside?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+export function Card({ title, hint, aside, children }: CardProps): VNode {
+  return (
+    <section class="card" aria-label={title}>
+      <div class="head row">
+        <h2>{title}</h2>
+        <span class="hint dim small">{hint}</span>
+        {aside}
+      </div>
+      {children}
+    </section>
+  );
+}
+
+/** Links that choose one view of a card. */
+export function Views({ links, current }: { links: Readonly<Record<string, string>>; current: string }): VNode {
+  return (
+    <span class="views">
+      {Object.entries(links).map(([label, to]) => (
+        <a href={to} aria-current={label === current || undefined} key={label}>
+          {label}
+        </a>
+      ))}
+    </span>
+  );
+}
+
+interface PagerProps {
+  cursor: string | undefined;
+  next: string | undefined;
+  toHref: (cursor: string | undefined) => string;
+}
+
+export function Pager({ cursor, next, toHref }: PagerProps): VNode | null {
+  if ((cursor ?? next) === undefined) return null;
+  return (
+    <div class="foot row">
+      {cursor !== undefined && (
+        <a class="button quiet" href={toHref(undefined)}>
+          First page
+        </a>
+      )}
+      {next !== undefined && (
+        <a class="button quiet" href={toHref(next)}>
+          Next page
+        </a>
+      )}
+    </div>
+  );
+}
+
 interface TableProps {
   label: string;
   /** A leading `>` aligns a column to the right; a leading `_` shows its title only to screen readers. */
@@ -140,6 +197,15 @@ function CopyButton({ text, children }: { text: string; children: ComponentChild
 
 export function CopyLink({ to }: { to: string }): VNode {
   return <CopyButton text={location.origin + location.pathname + to}>Copy link</CopyButton>;
+}
+
+export function TraceLink({ url }: { url: string | undefined }): VNode | null {
+  if (url === undefined) return null;
+  return (
+    <a class="button quiet" href={url} target="_blank" rel="noreferrer">
+      Open trace
+    </a>
+  );
 }
 
 /** Calls `onSubmit` with the form's trimmed fields. The content security policy forbids real submissions. */

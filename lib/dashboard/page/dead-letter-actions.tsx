@@ -8,7 +8,7 @@ import type { Action } from './session.js';
 /** The dead letters that an action applies to. */
 export interface Selection {
   readonly count: number;
-  readonly parameters: object;
+  readonly parameters: Queue & Readonly<Record<string, unknown>>;
   readonly description: string;
   readonly handlers: readonly string[];
   readonly subjects: readonly string[];
@@ -16,10 +16,11 @@ export interface Selection {
   readonly lastAt?: string;
 }
 
-export function selectGroup({ id, open, lastSequence, error, handler, subject, lastAt }: DeadLetterGroup): Selection {
+export function selectGroup(group: DeadLetterGroup): Selection {
+  const { id, queue, open, lastSequence, error, handler, subject, lastAt } = group;
   return {
     count: open,
-    parameters: { group: id, upTo: lastSequence },
+    parameters: { queue, group: id, upTo: lastSequence },
     description: `${formatError(error).slice(0, 200)}\nUp to dead letter ${lastSequence}. Later ones stay open.`,
     handlers: [handler],
     subjects: [subject],
@@ -27,11 +28,12 @@ export function selectGroup({ id, open, lastSequence, error, handler, subject, l
   };
 }
 
+/** The entries must be of one queue. */
 export function selectEntries(entries: readonly DeadLetterSummary[]): Selection {
   const sequences = entries.map(({ sequence }) => sequence).sort((a, b) => a - b);
   return {
     count: entries.length,
-    parameters: { sequences },
+    parameters: { queue: entries[0]?.queue, sequences },
     description: `Dead ${entries.length === 1 ? 'letter' : 'letters'} ${formatList(sequences.map(String))}.`,
     handlers: [...new Set(entries.map(({ handler }) => handler))],
     subjects: [...new Set(entries.map(({ subject }) => subject))],
@@ -65,7 +67,8 @@ export function createReplayAction(queue: Queue, selection: Selection, readers: 
     route: 'dead-letters/replay',
     body: (form) => ({ ...queue, ...parameters, target: form.get('target') }),
     describeResult: (done) => `Replayed ${formatCount(done, 'dead letter')}.`,
-    getOutcomeQuery: (form, last) => (form.get('target') === 'handler' && last > 0 ? { ...queue, last } : undefined),
+    getOutcomeQuery: (form, last) =>
+      form.get('target') === 'handler' && last > 0 ? { ...queue, queue: parameters.queue, last } : undefined,
   };
 }
 

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { DeadLetterDetails, DeadLetterState } from '../../admin/api/dead-letters.js';
-import { CopyLink, Loaded, Tag } from './components.js';
+import { CopyLink, Loaded, Tag, TraceLink } from './components.js';
 import { capitalize, formatError, formatTime } from './format.js';
 import { href } from './location.js';
 import { EventHeaders, Payload, Stack } from './payload.js';
@@ -23,7 +23,7 @@ export function DeadLetterEntry({ queue, entry, isLinked }: DeadLetterEntryProps
   return (
     <div class="entry" ref={element}>
       <Loaded resource={entry} name="The dead letter">
-        {({ sequence, state, done, payload, headers, stack, error, subject, eventSequence }) => (
+        {({ sequence, state, done, payload, headers, stack, error, subject, eventSequence, traceUrl }) => (
           <>
             {done !== undefined && (
               <p class="head row small">
@@ -45,7 +45,8 @@ export function DeadLetterEntry({ queue, entry, isLinked }: DeadLetterEntryProps
                   </a>
                 )}
               </span>
-              <CopyLink to={href('dead-letters', { ...queue, sequence })} />
+              <TraceLink url={traceUrl} />
+              <CopyLink to={href('dead-letters', { ...queue, in: entry.data?.queue, sequence })} />
             </div>
           </>
         )}

@@ -37,12 +37,12 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
   const { state, q } = filters;
   // A cursor belongs to the group that it was made for.
   const cursor = filters['group'] === group?.id ? filters['cursor'] : undefined;
-  const query = { ...queue, group: group?.id, state, q };
+  const query = { ...queue, in: group?.queue, group: group?.id, state, q };
   const [checked, setChecked] = useState<readonly DeadLetterSummary[]>([]);
   const table = useRef<HTMLDivElement>(null);
   const page = useResource<DeadLetterPage<DeadLetterSummary>>(
     'dead-letters',
-    { ...query, cursor, limit: pageSize },
+    { ...query, in: undefined, queue: group?.queue ?? queue.queue, cursor, limit: pageSize },
     {
       polls: q === undefined,
       isHeld: () => isInUse(table.current) || table.current?.matches(':has(:checked)') === true,
@@ -52,16 +52,18 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
   useEffect(() => setChecked([]), [view]);
 
   // Without a link, the newest entry is shown, and stays while newer ones arrive.
-  const first = useRef<{ page?: unknown; view?: string; sequence?: number | undefined }>({});
+  const first = useRef<{ page?: unknown; view?: string; item?: DeadLetterSummary | undefined }>({});
   if (page.data !== undefined && first.current.view !== view && first.current.page !== page.data)
-    first.current = { view, sequence: page.data.items[0]?.sequence };
+    first.current = { view, item: page.data.items[0] };
   first.current.page = page.data;
-  first.current.sequence ??= page.data?.items[0]?.sequence;
+  first.current.item ??= page.data?.items[0];
   const isLinked = filters['sequence'] !== undefined;
-  const shown = isLinked ? Number(filters['sequence']) : page.data && first.current.sequence;
+  const shown = isLinked
+    ? { queue: filters['in'] ?? linked.data?.queue, sequence: Number(filters['sequence']) }
+    : page.data && first.current.item;
   const newest = useResource<DeadLetterDetails>(
     isLinked || shown === undefined ? undefined : 'dead-letters/entry',
-    { ...queue, sequence: shown },
+    { ...queue, queue: shown?.queue, sequence: shown?.sequence },
     { polls: false },
   );
   const entry = isLinked ? linked : newest;
@@ -73,7 +75,7 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
     ...(hasOneCause ? ['Event id', '>Deliveries', '>Size'] : ['Error', 'State']),
   ];
   const toggle = (item: DeadLetterSummary, isChecked: boolean): void =>
-    setChecked([...checked.filter(({ sequence }) => sequence !== item.sequence), ...(isChecked ? [item] : [])]);
+    setChecked([...checked.filter((other) => !isSame(item, other)), ...(isChecked ? [item] : [])]);
 
   return (
     <section class="card" aria-labelledby="list-title">
@@ -111,20 +113,22 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
             ) : (
               <Table label="Table of dead letters" columns={columns}>
                 {items.map((item) => (
-                  <tr class={item.sequence === shown ? 'picked' : undefined} key={item.sequence}>
+                  <tr class={isSame(item, shown) ? 'picked' : undefined} key={`${item.queue} ${item.sequence}`}>
                     {!info.readOnly && (
                       <td class="check">
                         <input
                           type="checkbox"
                           aria-label={`Select dead letter ${item.sequence}`}
-                          disabled={item.state !== 'open'}
-                          checked={checked.some(({ sequence }) => sequence === item.sequence)}
+                          disabled={item.state !== 'open' || checked.some((other) => other.queue !== item.queue)}
+                          checked={checked.some((other) => isSame(item, other))}
                           onChange={(event) => toggle(item, event.currentTarget.checked)}
                         />
                       </td>
                     )}
                     <th scope="row">
-                      <a href={href('dead-letters', { ...query, cursor, sequence: item.sequence })}>{item.sequence}</a>
+                      <a href={href('dead-letters', { ...query, in: item.queue, cursor, sequence: item.sequence })}>
+                        {item.sequence}
+                      </a>
                     </th>
                     <Cells item={item} queue={queue} isInGroup={hasOneCause} />
                   </tr>
@@ -154,6 +158,11 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
   );
 }
 
+/** Each queue of a service has its own sequences. */
+function isSame(item: DeadLetterSummary, other: { queue: string | undefined; sequence: number } | undefined): boolean {
+  return item.sequence === other?.sequence && item.queue === other.queue;
+}
+
 function PageLink({ to, label }: { to: string; label: string }): VNode {
   return (
     <a class="button quiet" href={to}>
@@ -180,7 +189,9 @@ function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Que
         <>
           <td class="cut fill line" title={error}>
             {item.state === 'open' ? (
-              <a href={href('dead-letters', { ...queue, group: item.group, sequence: item.sequence })}>{error}</a>
+              <a href={href('dead-letters', { ...queue, in: item.queue, group: item.group, sequence: item.sequence })}>
+                {error}
+              </a>
             ) : (
               error
             )}

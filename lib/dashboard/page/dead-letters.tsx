@@ -1,14 +1,14 @@
 import type { VNode } from 'preact';
 import { useRef } from 'preact/hooks';
 import type { DeadLetterDetails, DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
-import type { DeadLetterQueueOverview, Overview } from '../../admin/api/overview.js';
+import type { Overview } from '../../admin/api/overview.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { Empty, handleSubmit, Loaded, Unavailable } from './components.js';
 import { DeadLetterList } from './dead-letter-list.js';
 import { capitalize, formatAgo, formatCount, formatNumber } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
-import { getQueueName, mayHoldDeadLetters, otherGroup, toQueue } from './queue.js';
+import { getQueueName, listQueues, mayHoldDeadLetters, otherGroup } from './queue.js';
 import type { Queue } from './queue.js';
 import { useSession } from './session.js';
 import { useResource } from './use-resource.js';
@@ -16,14 +16,12 @@ import { useStableOrder } from './use-stable-order.js';
 
 export function DeadLettersScreen({ filters }: { filters: Filters }): VNode {
   const { overview, info } = useSession();
-  const queues = overview.data?.deadLetters ?? [];
+  const queues = listQueues(overview.data?.deadLetters ?? []);
   const queue = useQueue(queues, filters);
   const { state, q } = filters;
   const show = (changes: Filters): void => navigate('dead-letters', { ...queue, state, q, ...changes });
   const searchLabel = info.payloads ? 'Search errors and payloads' : 'Search errors';
-  const selected = queues.find((other) =>
-    queue?.queue === undefined ? other.service === queue?.service : other.queue === queue.queue,
-  );
+  const selected = queues.find((other) => other.service === queue?.service && other.queue === queue?.queue);
   return (
     <>
       <div class="row">
@@ -34,15 +32,16 @@ export function DeadLettersScreen({ filters }: { filters: Filters }): VNode {
               aria-label="Service"
               onChange={({ currentTarget }) => {
                 const chosen = queues[currentTarget.selectedIndex];
-                if (chosen !== undefined) navigate('dead-letters', { ...toQueue(chosen), state, q });
+                if (chosen !== undefined)
+                  navigate('dead-letters', { service: chosen.service, queue: chosen.queue, state, q });
               }}
             >
               {queues.map((other) => (
-                <option selected={other === selected} key={other.queue}>
-                  {getQueueName(toQueue(other))} ({formatNumber(other.open)})
+                <option selected={other === selected} key={getQueueName(other)}>
+                  {getQueueName(other)} ({formatNumber(other.open)})
                 </option>
               ))}
-              {selected === undefined && <option selected>{getQueueName(queue)}</option>}
+              {selected === undefined && <option selected>{queue.queue ?? queue.service}</option>}
             </select>
             <select
               aria-label="State"
@@ -81,11 +80,11 @@ export function DeadLettersScreen({ filters }: { filters: Filters }): VNode {
 }
 
 /** The queue that the URL names, or else the fullest. It stays selected when the counts change. */
-function useQueue(queues: readonly DeadLetterQueueOverview[], { service, queue }: Filters): Queue | undefined {
-  const fullest = useRef<DeadLetterQueueOverview | undefined>(undefined);
+function useQueue(queues: ReturnType<typeof listQueues>, { service, queue }: Filters): Queue | undefined {
+  const fullest = useRef<Queue | undefined>(undefined);
   if ((service ?? queue) !== undefined) return { service, queue };
   fullest.current ??= queues.toSorted((a, b) => b.open - a.open)[0];
-  return fullest.current && toQueue(fullest.current);
+  return fullest.current && { service: fullest.current.service, queue: fullest.current.queue };
 }
 
 function NoQueue({ overview }: { overview: Overview }): VNode {
@@ -109,7 +108,7 @@ function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNod
   const rest = useResource<DeadLetterPage<DeadLetterGroup>>(cursor && 'dead-letters/groups', { ...queue, cursor });
   const linked = useResource<DeadLetterDetails>(
     sequence === undefined ? undefined : 'dead-letters/entry',
-    { ...queue, sequence },
+    { ...queue, queue: filters['in'] ?? queue.queue, sequence },
     { polls: false },
   );
   const lastGroup = useRef<string | undefined>(undefined);
@@ -120,22 +119,25 @@ function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNod
         const items = [...largest, ...(rest.data?.items ?? [])];
         const unlisted = linked.data?.state === 'open' ? otherGroup : undefined;
         const named = filters['group'] ?? sequence;
-        const covered = items.filter(
+        // Each queue of a service has its own groups and sequences.
+        const home = filters['in'] ?? linked.data?.queue;
+        const candidates = items.filter((group) => group.queue === (home ?? group.queue));
+        const covered = candidates.filter(
           (group) => filters['subject'] === undefined || covers(filters['subject'], group.subject),
         );
         // A link selects only what it names, since the buttons act on the selection.
-        const wanted =
+        const wanted = [filters['group'] ?? linked.data?.group, filters['group'] ?? unlisted];
+        const [selected] =
           named === undefined
-            ? [covered.find(({ id }) => id === lastGroup.current)?.id, covered[0]?.id]
-            : [filters['group'] ?? linked.data?.group, filters['group'] ?? unlisted];
-        const [selected] = wanted.flatMap((id) => items.filter((group) => group.id === id));
+            ? [...covered.filter((group) => toKey(group) === lastGroup.current), ...covered]
+            : wanted.flatMap((id) => candidates.filter((group) => group.id === id));
         const isGone =
           selected === undefined &&
           q === undefined &&
           sequence === undefined &&
           (named ?? filters['subject']) !== undefined;
         const group = q === undefined ? selected : undefined;
-        lastGroup.current = selected?.id;
+        lastGroup.current = selected && toKey(selected);
         const list = isGone ? (
           <div class="card">
             <Empty title={`This ${named === undefined ? 'subject' : 'cause'} has no open dead letters`}>
@@ -147,7 +149,7 @@ function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNod
         );
         return (
           <>
-            {partial && <p class="note warning">The queue is not fully indexed, so counts may be too low.</p>}
+            {partial && <p class="note warning">Not all dead letters have been read, so counts may be too low.</p>}
             {items.length > 0 ? (
               <div class="split">
                 <Causes queue={queue} groups={items} selected={group} />
@@ -162,6 +164,8 @@ function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNod
     </Loaded>
   );
 }
+
+const toKey = ({ queue, id }: Pick<DeadLetterGroup, 'queue' | 'id'>): string => `${queue} ${id}`;
 
 interface CausesProps {
   queue: Queue;
@@ -179,9 +183,12 @@ function Causes({ queue, groups, selected }: CausesProps): VNode {
           : formatCount(groups.length, 'cause')}
       </h2>
       <ul class="groups" ref={list}>
-        {useStableOrder(list, groups, ({ id }) => id).map(({ id, error, open, subject, lastAt }) => (
-          <li key={id}>
-            <a href={href('dead-letters', { ...queue, group: id })} aria-current={id === selected?.id || undefined}>
+        {useStableOrder(list, groups, toKey).map(({ id, queue: home, error, open, subject, lastAt }) => (
+          <li key={toKey({ id, queue: home })}>
+            <a
+              href={href('dead-letters', { ...queue, in: home, group: id })}
+              aria-current={(id === selected?.id && home === selected.queue) || undefined}
+            >
               <span class="row">
                 <b class="grow cut">{error.name}</b>
                 <b>{formatNumber(open)}</b>

@@ -4,10 +4,11 @@ import type { DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-lette
 import type { Finding, Overview, ServiceLag } from '../../admin/api/overview.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { Tag } from './components.js';
+import { ForgetButton } from './forget.js';
 import { capitalize, formatCount, formatError, formatNumber, formatTime } from './format.js';
 import { FailingEventActions } from './found-event.js';
 import { href } from './location.js';
-import { getQueueName, toQueue } from './queue.js';
+import { toQueue } from './queue.js';
 import { useSession } from './session.js';
 import { useResource } from './use-resource.js';
 
@@ -50,7 +51,8 @@ export function groupFindings(findings: readonly Finding[]): FindingGroup[] {
 }
 
 /** A service that is down is one failure, however many subjects it has. So is a blocked outbox. */
-function toGroupKey({ rule, service, subject, finding }: Finding): string {
+function toGroupKey({ rule, service, subject, finding, isLeftover }: Finding): string {
+  if (isLeftover === true) return `leftover ${service} ${subject}`;
   if (['offline', 'schedule-missed', 'stopped'].includes(rule)) return `down ${service}`;
   if (rule.startsWith('outbox')) return `outbox ${service}`;
   return [rule, service, subject, finding].join();
@@ -61,18 +63,24 @@ export function isAbout({ service, subject }: Finding, row: Pick<ServiceLag, 'se
 }
 
 function FindingItem({ group: [finding, ...others] }: { group: FindingGroup }): VNode {
-  const { overview } = useSession();
+  const { info, overview } = useSession();
   const { severity, rule, title = rule } = finding;
   const found = overview.data?.deadLetters.find(({ queue }) => rule === 'dead-letters' && queue === finding.subject);
   const queue = found && toQueue(found);
-  const { service, subject } = queue === undefined ? finding : { service: getQueueName(queue), subject: undefined };
-  const groups = useResource<DeadLetterPage<DeadLetterGroup>>(queue && 'dead-letters/groups', { ...queue, limit: 1 });
+  const isNamedAfterService = finding.subject === `${queue?.service}:dead`;
+  const service = queue === undefined ? finding.service : queue.service;
+  const subject = isNamedAfterService ? undefined : finding.subject;
+  const causes = { queue: found?.queue, limit: 1 };
+  const groups = useResource<DeadLetterPage<DeadLetterGroup>>(found && 'dead-letters/groups', causes);
+  const leftover =
+    finding.isLeftover &&
+    overview.data?.subscriptions.find((row) => row.isLeftover && row.service === service && row.subject === subject);
   const text = finding.finding.replace(/(?<![\w.#-])\d{4,}(?= (events|open|bytes|parked|waiting|more))/g, (digits) =>
     formatNumber(Number(digits)),
   );
   const cause = groups.data?.items[0];
   const link: Link = queue
-    ? ['Open dead letters', href('dead-letters', { ...queue })]
+    ? ['Open dead letters', href('dead-letters', { ...queue, in: found?.queue })]
     : getLink(finding, overview.data);
   const moreSubjects = others.filter((other) => other.subject !== undefined).length;
   return (
@@ -99,10 +107,15 @@ function FindingItem({ group: [finding, ...others] }: { group: FindingGroup }): 
           <FailingEventActions {...finding.event} service={service} canRetry={false} />
         )}
       </div>
-      {link !== undefined && link[1] !== location.hash && (
-        <a class="button" href={link[1]}>
-          {link[0]}
-        </a>
+      {leftover && !info.readOnly ? (
+        <ForgetButton row={leftover} />
+      ) : (
+        link !== undefined &&
+        link[1] !== location.hash && (
+          <a class="button" href={link[1]}>
+            {link[0]}
+          </a>
+        )
       )}
     </li>
   );

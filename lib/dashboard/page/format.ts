@@ -1,5 +1,5 @@
 import type { DeadLetterCause } from '../../admin/api/dead-letters.js';
-import { formatAge, shortenMessage } from '../../core/util/format.js';
+import { formatAge, formatNumber, shortenMessage } from '../../core/util/format.js';
 
 export {
   formatAge,
@@ -11,6 +11,18 @@ export {
 } from '../../core/util/format.js';
 
 export const formatList = (items: readonly string[]): string => new Intl.ListFormat('en-GB').format(items);
+
+/** Small rates keep their digits, so that slow work does not read as none. */
+export function formatRate(perSecond: number): string {
+  if (perSecond > 0 && perSecond < 0.01) return '<0.01';
+  return formatNumber(Number(perSecond.toFixed(perSecond < 1 ? 2 : perSecond < 10 ? 1 : 0)));
+}
+
+/** `in 5m`, or `5m overdue` */
+export function formatDue(time: string): string {
+  const overdueMs = getAgeMs(time);
+  return overdueMs > 0 ? `${formatAge(overdueMs)} overdue` : `in ${formatAge(-overdueMs)}`;
+}
 
 export const getAgeMs = (time: string): number => Date.now() - Date.parse(time);
 

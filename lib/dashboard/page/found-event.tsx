@@ -1,11 +1,11 @@
 import type { VNode } from 'preact';
 import type { EventAtService, EventRecord, FoundEvent } from '../../admin/api/events.js';
-import { CopyLink, Empty, Table, Tag } from './components.js';
+import { CopyLink, Empty, Table, Tag, TraceLink } from './components.js';
 import type { Tone } from './components.js';
 import { formatAgo, formatBytes, formatCount, formatError, formatTime } from './format.js';
 import { href } from './location.js';
 import { EventHeaders, Payload } from './payload.js';
-import { createGiveUpAction, describeRetry } from './retry-row.js';
+import { createGiveUpAction, describeRetry } from './retries.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 
@@ -22,6 +22,7 @@ export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
         <span class="grow title dim small">
           stored at {formatTime(storedAt)}, {formatAgo(storedAt)} · {formatBytes(payload.bytes)}
         </span>
+        <TraceLink url={event.traceUrl} />
         <CopyLink to={href('find', { subject, sequence })} />
       </div>
       <div class="trace">

@@ -1,15 +1,20 @@
 import type { VNode } from 'preact';
+import type { Throughput } from '../../admin/api/activity.js';
 import type { Overview, SubscriptionState } from '../../admin/api/overview.js';
 import { Loaded, Unavailable } from './components.js';
 import { Findings, groupFindings, isAbout } from './findings.js';
 import { formatCount, formatList } from './format.js';
 import type { Filters } from './location.js';
+import { RunningEvents } from './running.js';
 import { useSession } from './session.js';
 import { Subscriptions } from './subscriptions.js';
+import { ThroughputCard } from './throughput.js';
+import { useResource } from './use-resource.js';
 
 export function OverviewScreen({ filters }: { filters: Filters }): VNode {
   const { overview } = useSession();
   const { data, error } = overview;
+  const throughput = useResource<Throughput>('throughput', { since: filters['since'] });
   return (
     <>
       <div class="row">
@@ -26,7 +31,11 @@ export function OverviewScreen({ filters }: { filters: Filters }): VNode {
           <>
             <Unavailable sources={loaded.unavailable} />
             <Findings findings={loaded.findings} />
-            <Subscriptions overview={loaded} filter={filters['q'] ?? ''} />
+            {loaded.subscriptions.length > 0 && (
+              <ThroughputCard throughput={throughput} rows={loaded.subscriptions} filters={filters} />
+            )}
+            <RunningEvents />
+            <Subscriptions overview={loaded} throughput={throughput.data} filters={filters} />
           </>
         )}
       </Loaded>
@@ -39,7 +48,9 @@ function summarize({ findings, subscriptions, unavailable }: Overview): string {
   if (unavailable.some(({ source }) => source === 'broker')) return 'The broker is unavailable';
   const problems = groupFindings(findings).filter(([{ severity }]) => severity !== 'info');
   const countRows = (wanted: SubscriptionState): number =>
-    subscriptions.filter((row) => row.state === wanted && !problems.flat().some((one) => isAbout(one, row))).length;
+    subscriptions.filter(
+      (row) => row.state === wanted && !row.isLeftover && !problems.flat().some((one) => isAbout(one, row)),
+    ).length;
   const counts = [
     [problems.filter(([{ severity }]) => severity === 'error').length, 'error'],
     [problems.filter(([{ severity }]) => severity === 'warning').length, 'warning'],

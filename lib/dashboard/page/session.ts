@@ -12,6 +12,8 @@ export interface Action {
   /** Explains the effect, and may have form fields. */
   readonly content: ComponentChildren;
   readonly confirmLabel: string;
+  /** @defaultValue 'Cancel' */
+  readonly dismissLabel?: string;
   readonly isDestructive?: boolean;
   readonly route: string;
   readonly body: (form: FormData) => object;

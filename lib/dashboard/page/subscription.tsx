@@ -1,24 +1,28 @@
-import type { ComponentChildren, VNode } from 'preact';
-import type { EventPage, EventState } from '../../admin/api/events.js';
+import type { VNode } from 'preact';
+import type { Throughput } from '../../admin/api/activity.js';
+import type { EventPage } from '../../admin/api/events.js';
 import type { Overview } from '../../admin/api/overview.js';
 import type { SchedulePage } from '../../admin/api/schedules.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
-import { Empty, Loaded, Table, Tag, Unavailable } from './components.js';
-import type { Tone } from './components.js';
+import { Card, Empty, Loaded, Table, Tag, Unavailable } from './components.js';
 import { Findings, isAbout } from './findings.js';
-import { formatAge, formatNumber, formatTime, getAgeMs } from './format.js';
+import { ForgetButton } from './forget.js';
+import { capitalize, formatAge, formatNumber, formatRate, formatTime, getAgeMs } from './format.js';
 import { describeState, FailingEventActions } from './found-event.js';
 import { href } from './location.js';
 import type { Filters } from './location.js';
+import { RunningEvents } from './running.js';
+import { RunButton, RunResult, RunTime } from './schedules.js';
 import { useSession } from './session.js';
-import type { Action } from './session.js';
 import { DeadLetterCount, describeTiming, PauseButton, StateTag } from './subscriptions.js';
+import { describeRates } from './throughput.js';
 import { getRates, toRows, Trend } from './trend.js';
 import type { SubscriptionRow } from './trend.js';
 import { useResource } from './use-resource.js';
 
 export function SubscriptionScreen({ filters: { service = '', subject = '' } }: { filters: Filters }): VNode {
   const { overview } = useSession();
+  const throughput = useResource<Throughput>('throughput').data;
   return (
     <Loaded resource={overview} name="The subscription">
       {(data) => {
@@ -28,7 +32,7 @@ export function SubscriptionScreen({ filters: { service = '', subject = '' } }: 
         return (
           <>
             {rows.map((row, index) => (
-              <Subscription row={row} overview={data} isFirst={index === 0} key={row.key} />
+              <Subscription row={row} overview={data} throughput={throughput} isFirst={index === 0} key={row.key} />
             ))}
             {!isPattern(subject) && <LatestEvents service={service} subject={subject} />}
           </>
@@ -38,22 +42,24 @@ export function SubscriptionScreen({ filters: { service = '', subject = '' } }: 
   );
 }
 
-function Subscription({
-  row,
-  overview,
-  isFirst,
-}: {
+interface SubscriptionProps {
   row: SubscriptionRow;
   overview: Overview;
+  throughput: Throughput | undefined;
   isFirst: boolean;
-}): VNode {
+}
+
+function Subscription({ row, overview, throughput, isFirst }: SubscriptionProps): VNode {
   const { info } = useSession();
   const { service, subject, instances = [] } = row;
-  const [rateIn = '…', rateOut = '…'] =
-    getRates(row)?.map((rate) => formatNumber(Number(rate.toFixed(rate < 10 ? 2 : 0)))) ?? [];
+  // An event in a backoff belongs to no instance.
+  const counts = ['running', 'waiting', ...(row.backoffMs === undefined ? (['failing'] as const) : [])] as const;
+  const [rateIn] = getRates(row) ?? [];
+  const [handled, failed] = describeRates(row, throughput);
   const figures = {
-    'In per second': rateIn,
-    'Out per second': rateOut,
+    'In per second': rateIn === undefined ? '…' : formatRate(rateIn),
+    'Handled per second': handled,
+    'Failed per second': failed,
     Behind: formatNumber(row.behind),
     Unacked: formatNumber(row.unacked),
     'Dead letters': <DeadLetterCount row={row} overview={overview} />,
@@ -67,6 +73,7 @@ function Subscription({
         </h1>
         <StateTag row={row} overview={overview} />
         <span class="grow title dim small">{describeTiming(row).join(' · ')}</span>
+        {row.state === 'offline' && row.isLeftover !== true && <ForgetButton row={row} />}
         {!info.readOnly && <PauseButton row={row} />}
       </div>
       {isFirst && <Findings findings={overview.findings.filter((finding) => isAbout(finding, row))} />}
@@ -79,23 +86,33 @@ function Subscription({
         ))}
       </dl>
       {row.cron !== undefined && <Schedule row={row} />}
+      {isFirst && <RunningEvents of={row} />}
       <FailingEvents row={row} />
       <Card title="Instances">
         {instances.length === 0 ? (
-          <Empty title={row.offline ? 'No instance is running' : 'No instance has replied'}>
+          <Empty
+            title={
+              row.offline
+                ? `No instance ${row.isLeftover ? 'has this handler' : 'is running'}`
+                : 'No instance has replied'
+            }
+          >
             {!row.offline && 'Other clients and releases before 0.3.0 do not report.'}
           </Empty>
         ) : (
-          <Table label="Table of instances" columns={['Instance', 'Handler', '>Running', '>Waiting', '>Failing']}>
+          <Table
+            label="Table of instances"
+            columns={['Instance', 'Handler', ...counts.map((name) => `>${capitalize(name)}`)]}
+          >
             {instances
               .toSorted((a, b) => a.clientId.localeCompare(b.clientId))
-              .map(({ clientId, handler, running, waiting, failing }) => (
+              .map(({ clientId, handler, ...load }) => (
                 <tr key={clientId}>
                   <th scope="row">{clientId}</th>
                   <td class="mono line">{handler}</td>
-                  {Object.entries({ Running: running, Waiting: waiting, Failing: failing }).map(([label, count]) => (
-                    <td class="num" data-label={label} key={label}>
-                      {formatNumber(count)}
+                  {counts.map((name) => (
+                    <td class="num" data-label={capitalize(name)} key={name}>
+                      {formatNumber(load[name])}
                     </td>
                   ))}
                 </tr>
@@ -107,65 +124,24 @@ function Subscription({
   );
 }
 
-function Card({
-  title,
-  aside,
-  children,
-}: {
-  title: string;
-  aside?: ComponentChildren;
-  children: ComponentChildren;
-}): VNode {
-  return (
-    <section class="card" aria-label={title}>
-      <div class="head row">
-        <h2 class="grow">{title}</h2>
-        {aside}
-      </div>
-      {children}
-    </section>
-  );
-}
-
 function Schedule({ row: { service, subject } }: { row: SubscriptionRow }): VNode {
-  const { info, confirm } = useSession();
   const page = useResource<SchedulePage>('schedules', { service, subject });
-  const action: Action = {
-    title: `Run ${subject} now?`,
-    content: <p>One instance of {service} runs the job. Its schedule does not change.</p>,
-    confirmLabel: 'Run',
-    route: 'schedules/run',
-    body: () => ({ service, subject }),
-    describeResult: () => `A run of ${subject} was requested.`,
-  };
   return (
-    <Card title="Schedule" aside={!info.readOnly && <button onClick={() => confirm(action)}>Run now…</button>}>
+    <Card title="Schedule" aside={<RunButton service={service} subject={subject} />}>
       <Loaded resource={page} name="The last run">
         {({ items: [{ lastRun } = {}], unavailable }) => {
           if (lastRun === undefined)
             return unavailable.length > 0 ? <Unavailable sources={unavailable} /> : <Empty title="No run is stored" />;
-          const { sequence, storedAt, isManual, state, error } = lastRun;
-          const [tone, label] = runResults[state] ?? ['waiting', 'Waiting'];
           return (
-            <p class="pad row">
-              <a href={href('find', { subject, sequence })}>Last run</a> {formatTime(storedAt)}
-              {isManual && ', manual'} <Tag tone={tone}>{label}</Tag> {error}
-            </p>
+            <div class="pad row">
+              Last run <RunTime subject={subject} run={lastRun} /> <RunResult run={lastRun} />
+            </div>
           );
         }}
       </Loaded>
     </Card>
   );
 }
-
-const runResults: Partial<Record<EventState, readonly [Tone, string]>> = {
-  sent: ['waiting', 'Running'],
-  failing: ['warning', 'Failing'],
-  acked: ['info', 'Ended'],
-  handled: ['ok', 'Succeeded'],
-  'handled-after-replay': ['ok', 'Succeeded after a replay'],
-  'dead-lettered': ['error', 'Failed'],
-};
 
 function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
   const { service, failing = 0, failingEvents = [] } = row;
@@ -176,7 +152,7 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
       <span class="dim small">
         {failingEvents.length} of {formatNumber(failing)}
       </span>
-      {info.driver === 'jetstream' && row.backoffMs !== undefined && (
+      {info.driver === 'jetstream' && (row.backoffMs !== undefined || failingEvents.length === 0) && (
         <a
           class="button"
           href={href('waiting', { service, subject: isPattern(row.subject) ? undefined : row.subject })}

@@ -1,5 +1,6 @@
 import type { VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
+import type { Throughput } from '../../admin/api/activity.js';
 import type { Overview, SubscriptionState } from '../../admin/api/overview.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { Empty, Table, Tag } from './components.js';
@@ -7,10 +8,12 @@ import type { Tone } from './components.js';
 import { isAbout } from './findings.js';
 import { formatAge, formatDuration, formatNumber, formatTime } from './format.js';
 import { href, navigate } from './location.js';
+import type { Filters } from './location.js';
 import { mayHoldDeadLetters, toQueue } from './queue.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
-import { toRows, Trend } from './trend.js';
+import { describeRates } from './throughput.js';
+import { getGrowth, toRows, Trend } from './trend.js';
 import type { SubscriptionRow } from './trend.js';
 import { useStableOrder } from './use-stable-order.js';
 
@@ -20,25 +23,43 @@ const states: Readonly<Record<SubscriptionState, readonly [Tone, string]>> = {
   offline: ['error', 'Offline'],
   failing: ['warning', 'Failing'],
   paused: ['paused', 'Paused'],
-  behind: ['waiting', 'Catching up'],
+  behind: ['waiting', 'Behind'],
   ok: ['ok', 'Up to date'],
 };
 
-const columns = ['Service', 'Subject', 'State', '>Behind', '>Unacked', '>Oldest unsent', 'Trend', '>Dead letters'];
+const columns = [
+  'Service',
+  'Subject',
+  'State',
+  '>Handled/s',
+  '>Failed/s',
+  '>Behind',
+  '>Unacked',
+  '>Oldest',
+  'Trend',
+  '>Dead letters',
+];
 
 /** Subscriptions that are up to date are folded away beyond this many rows. */
 const minShownRows = 10;
 const maxShownDelays = 5;
 
-export function Subscriptions({ overview, filter }: { overview: Overview; filter: string }): VNode {
+interface SubscriptionsProps {
+  overview: Overview;
+  throughput: Throughput | undefined;
+  filters: Filters;
+}
+
+export function Subscriptions({ overview, throughput, filters }: SubscriptionsProps): VNode {
   const { info } = useSession();
+  const filter = filters['q'] ?? '';
   const [isExpanded, setExpanded] = useState(false);
   const table = useRef<HTMLDivElement>(null);
   const rows = useStableOrder(table, toRows(overview), ({ key }) => key).filter(({ service, subject }) =>
     `${service} ${subject}`.toLowerCase().includes(filter.trim().toLowerCase()),
   );
   const hasDeadLetters = ({ service }: SubscriptionRow): boolean =>
-    overview.deadLetters.some((queue) => queue.service === service && queue.open > 0);
+    overview.deadLetters.some((queue) => Object.hasOwn(queue.byService, service));
   const first = rows.filter((row, index) => row.state !== 'ok' || index < minShownRows || hasDeadLetters(row));
   return (
     <section class="card" aria-labelledby="subscriptions">
@@ -51,16 +72,16 @@ export function Subscriptions({ overview, filter }: { overview: Overview; filter
           aria-label="Filter by service or subject"
           placeholder="Filter by service or subject"
           value={filter}
-          onInput={(event) => navigate('', { q: event.currentTarget.value }, true)}
+          onInput={(event) => navigate('', { ...filters, q: event.currentTarget.value }, true)}
         />
       </div>
-      <div ref={table}>
+      <div class="dense" ref={table}>
         {rows.length === 0 ? (
           <NoSubscriptions overview={overview} />
         ) : (
           <Table label="Table of subscriptions" columns={info.readOnly ? columns : [...columns, '_Actions']}>
             {(isExpanded ? rows : first).map((row) => (
-              <Row row={row} overview={overview} key={row.key} />
+              <Row row={row} overview={overview} throughput={throughput} key={row.key} />
             ))}
           </Table>
         )}
@@ -85,10 +106,11 @@ function NoSubscriptions({ overview: { subscriptions, findings, unavailable } }:
   return <Empty title="No subscriptions yet">A service appears here once it has started with an event handler.</Empty>;
 }
 
-function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+function Row({ row, overview, throughput }: { row: SubscriptionRow } & Omit<SubscriptionsProps, 'filters'>): VNode {
   const { info } = useSession();
   const { service, subject, behind, unacked, oldestAt } = row;
-  const [tone] = states[row.state];
+  const [tone] = describeState(row, overview);
+  const [handled, failed] = describeRates(row, throughput);
   return (
     <tr>
       <th scope="row">{service}</th>
@@ -104,6 +126,12 @@ function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): V
       </td>
       <td class="line">
         <StateTag row={row} overview={overview} />
+      </td>
+      <td data-label="Handled/s" class={`num ${/[1-9]/.test(handled) ? '' : 'dim'}`}>
+        {handled}
+      </td>
+      <td data-label="Failed/s" class={`num ${/[1-9]/.test(failed) ? 'bad' : 'dim'}`}>
+        {failed}
       </td>
       <td data-label="Behind" class={`num ${behind === 0 ? 'dim' : tone === 'error' ? 'bad' : ''}`}>
         {formatNumber(behind)}
@@ -129,10 +157,19 @@ function Row({ row, overview }: { row: SubscriptionRow; overview: Overview }): V
   );
 }
 
+/** The direction of a backlog is that of its trend. It takes a finding to make it a warning, since bursts are normal. */
+function describeState(row: SubscriptionRow, { findings }: Overview): readonly [Tone, string] {
+  if (row.isLeftover === true) return [row.behind + row.unacked > 0 ? 'error' : 'info', 'No handler'];
+  if (row.state !== 'behind') return states[row.state];
+  const isReported = findings.some((finding) => finding.rule === 'backlog-growing' && isAbout(finding, row));
+  const growth = getGrowth(row) ?? 0;
+  if (growth < 0) return ['waiting', 'Catching up'];
+  return isReported || growth > 0 ? [isReported ? 'warning' : 'waiting', 'Falling behind'] : states.behind;
+}
+
 export function StateTag({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
   const { state, pause, failing = 0 } = row;
-  const isGrowing = overview.findings.some((finding) => finding.rule === 'backlog-growing' && isAbout(finding, row));
-  const [tone, label] = state === 'behind' && isGrowing ? (['warning', 'Falling behind'] as const) : states[state];
+  const [tone, label] = describeState(row, overview);
   return (
     <Tag tone={tone}>
       {state === 'failing' && failing > 0 ? `${formatNumber(failing)} failing` : label}
@@ -149,6 +186,7 @@ export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; is
   const isPaused = row.pause !== undefined;
   // The service has paused itself, and only it can resume.
   if (row.state === 'paused' && !isPaused) return null;
+  if (row.isLeftover === true && !isPaused) return null;
   const resume = (): void => run('resume', { service, subject }, () => `${service} has resumed ${subject}.`);
   return (
     <button
@@ -161,7 +199,15 @@ export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; is
   );
 }
 
-export function describeTiming({ cron, backoffMs, rateLimit, perSecond, offline }: SubscriptionRow): string[] {
+export function describeTiming({
+  cron,
+  backoffMs,
+  rateLimit,
+  perSecond,
+  offline,
+  isLeftover,
+}: SubscriptionRow): string[] {
+  if (isLeftover === true) return [];
   const delays = backoffMs?.slice(0, maxShownDelays).map(formatDuration) ?? [];
   if (backoffMs !== undefined && backoffMs.length > maxShownDelays) delays.push('…');
   return [
@@ -175,9 +221,14 @@ export function describeTiming({ cron, backoffMs, rateLimit, perSecond, offline 
 }
 
 export function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
-  const queues = overview.deadLetters.filter(({ service }) => service === row.service);
-  const counts = queues.map(({ bySubject }) =>
-    Object.entries(bySubject).reduce((sum, [subject, count]) => sum + (covers(row.subject, subject) ? count : 0), 0),
+  const queues = overview.deadLetters.filter(
+    ({ service, byService }) => service === row.service || Object.hasOwn(byService, row.service),
+  );
+  const counts = queues.map(({ byService }) =>
+    Object.entries(byService[row.service]?.bySubject ?? {}).reduce(
+      (sum, [subject, count]) => sum + (covers(row.subject, subject) ? count : 0),
+      0,
+    ),
   );
   const open = counts.reduce((sum, count) => sum + count, 0);
   const queue = queues[counts.findIndex((count) => count > 0)];

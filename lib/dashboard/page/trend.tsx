@@ -29,7 +29,7 @@ export function toRows({ subscriptions }: Overview): SubscriptionRow[] {
   });
 }
 
-/** The server keeps no history, so trends begin when the page is opened. */
+/** The server keeps no history of backlogs, so trends begin when the page is opened. */
 export function recordSamples(overview: Overview): void {
   if (overview.at === sampledAt || overview.subscriptions.length === 0) return;
   sampledAt = overview.at;
@@ -52,16 +52,23 @@ export function getRates({ key }: SubscriptionRow): readonly [number, number] | 
   return [toRate(received), toRate(received - (last.backlog - first.backlog))];
 }
 
-export function Trend({ row }: { row: SubscriptionRow }): VNode {
+/** By how many events a second the backlog has grown in the last minute. */
+export function getGrowth(row: SubscriptionRow): number | undefined {
   const samples = samplesByRow.get(row.key) ?? [];
-  const [first, last] = [samples[0], samples.at(-1)];
-  const recent = samples.at(-rateSamples) ?? first;
-  if (first === undefined || last === undefined || recent === undefined || last.atMs <= recent.atMs)
-    return <span class="trend dim small">Measuring…</span>;
+  const [recent, last] = [samples.at(-rateSamples) ?? samples[0], samples.at(-1)];
+  if (recent === undefined || last === undefined || last.atMs <= recent.atMs) return undefined;
   // Events in flight come and go, which is no trend.
   const change = last.backlog - recent.backlog;
   const isSteady = row.behind === 0 && (row.state === 'ok' || Math.abs(change) < minRange);
-  const perSecond = isSteady ? 0 : (change / (last.atMs - recent.atMs)) * 1_000;
+  return isSteady ? 0 : (change / (last.atMs - recent.atMs)) * 1_000;
+}
+
+export function Trend({ row }: { row: SubscriptionRow }): VNode {
+  const samples = samplesByRow.get(row.key) ?? [];
+  const [first, last] = [samples[0], samples.at(-1)];
+  const perSecond = getGrowth(row);
+  if (first === undefined || last === undefined || perSecond === undefined)
+    return <span class="trend dim small">Measuring…</span>;
   const min = Math.min(...samples.map(({ backlog }) => backlog));
   const range = Math.max(minRange, ...samples.map(({ backlog }) => backlog - min));
   const points = samples.map(({ atMs, backlog }) => [
@@ -71,7 +78,7 @@ export function Trend({ row }: { row: SubscriptionRow }): VNode {
   const direction = perSecond < 0 ? 'down' : perSecond > 0 && row.state !== 'paused' ? 'up' : '';
   return (
     <span class="trend dim small">
-      <svg class={`spark ${direction}`} viewBox="0 0 120 22" aria-hidden="true">
+      <svg class={`spark ${direction}`} viewBox="0 0 120 22" preserveAspectRatio="none" aria-hidden="true">
         <polyline points={points.join(' ')} />
       </svg>
       {describeRate(perSecond, last.backlog)}

@@ -1,12 +1,12 @@
-import type { ComponentChildren, VNode } from 'preact';
+import type { VNode } from 'preact';
 import { useRef } from 'preact/hooks';
-import type { RetryItem } from '../../admin/api/retries.js';
 import type { DelayedItem, OutboxItem, ParkedItem, WaitingPage } from '../../admin/api/waiting.js';
-import { Empty, handleSubmit, Loaded, Table, Tag, Unavailable } from './components.js';
-import { formatAge, formatBytes, formatCount, formatNumber, formatTime, getAgeMs } from './format.js';
+import { Empty, handleSubmit, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
+import { formatAge, formatBytes, formatCount, formatDue, formatNumber, formatTime, getAgeMs } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
-import { RetryRow } from './retry-row.js';
+import { listQueues } from './queue.js';
+import { Retries } from './retries.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 import { useResource } from './use-resource.js';
@@ -26,18 +26,7 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
           <button>Filter</button>
         </form>
       </div>
-      {info.driver === 'jetstream' && (
-        <Section<RetryItem>
-          route="retries"
-          title="Retries"
-          hint="failed, and waiting for their next attempt"
-          empty="No events are waiting for a retry"
-          columns={['Service', 'Event', 'Key', 'Error', '>Failures', 'Next try', ...actions]}
-          filters={filters}
-          getKey={(item) => [item.service, item.subject, item.sequence].join()}
-          Row={RetryRow}
-        />
-      )}
+      {info.driver === 'jetstream' && <Retries filters={filters} />}
       <Section<OutboxItem>
         route="outbox"
         title="Outbox"
@@ -74,7 +63,7 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
 }
 
 interface SectionProps<Item> {
-  route: 'retries' | 'outbox' | 'parked' | 'delayed';
+  route: 'outbox' | 'parked' | 'delayed';
   title: string;
   hint: string;
   empty: string;
@@ -91,7 +80,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
   const { route, title, hint, empty, columns, filters, getKey, isListed = () => true, Row } = props;
   const { info, overview } = useSession();
   const { service, subject, [route]: cursor } = filters;
-  const hasSource = info.stores > 0 || ((route === 'delayed' || route === 'retries') && info.driver === 'jetstream');
+  const hasSource = info.stores > 0 || (route === 'delayed' && info.driver === 'jetstream');
   const page = useResource<WaitingPage<Item>>(hasSource ? route : undefined, { service, subject, cursor, limit: 10 });
   const section = useRef<HTMLElement>(null);
   const listed = page.data?.items.filter(isListed) ?? [];
@@ -101,12 +90,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
   const items = useStableOrder(section, listed, getRowKey);
   const next = items.length === page.data?.items.length ? page.data.next : undefined;
   const isFiltered = (service ?? subject) !== undefined;
-  const total = isFiltered || route === 'retries' ? 0 : (overview.data?.waiting[route] ?? 0);
-  const link = (label: string, to: string | undefined): ComponentChildren => (
-    <a class="button quiet" href={href('waiting', { ...filters, [route]: to })}>
-      {label}
-    </a>
-  );
+  const total = isFiltered ? 0 : (overview.data?.waiting[route] ?? 0);
   return (
     <section class="card" aria-labelledby={route} ref={section}>
       <div class="head row">
@@ -129,12 +113,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
               {items.length + unavailable.length === 0 && (
                 <Empty title={isFiltered || cursor !== undefined ? 'No matching events' : empty} />
               )}
-              {(cursor ?? next) !== undefined && (
-                <div class="foot row">
-                  {cursor !== undefined && link('First page', undefined)}
-                  {next !== undefined && link('Next page', next)}
-                </div>
-              )}
+              <Pager cursor={cursor} next={next} toHref={(to) => href('waiting', { ...filters, [route]: to })} />
             </>
           )}
         </Loaded>
@@ -212,7 +191,9 @@ function createDiscardAction({ service, subject, id }: OutboxItem): Action {
 function ParkedRow({ item }: { item: ParkedItem }): VNode {
   const { info, overview, confirm, run } = useSession();
   const { service, stream, key, state, expected, version } = item;
-  const hasDeadLetters = overview.data?.deadLetters.some((queue) => queue.service === service && queue.open > 0);
+  const hasDeadLetters = listQueues(overview.data?.deadLetters ?? []).some(
+    (queue) => queue.service === service && queue.open > 0,
+  );
   const retry = (): void => run('parked/retry', { service, stream, key }, describeRetry);
   return (
     <tr>
@@ -285,7 +266,6 @@ function createSkipAction({ service, stream, key, state, expected, version, park
 }
 
 function DelayedRow({ item: { subject, id, service, dueAt, bytes } }: { item: DelayedItem }): VNode {
-  const overdueMs = getAgeMs(dueAt);
   return (
     <tr>
       <th scope="row" class="mono">
@@ -296,10 +276,7 @@ function DelayedRow({ item: { subject, id, service, dueAt, bytes } }: { item: De
       </td>
       <td>{service === undefined ? 'the broker' : `the outbox of ${service}`}</td>
       <td>
-        {formatTime(dueAt)}{' '}
-        <span class="dim small">
-          {overdueMs > 0 ? `${formatAge(overdueMs)} overdue` : `in ${formatAge(-overdueMs)}`}
-        </span>
+        {formatTime(dueAt)} <span class="dim small">{formatDue(dueAt)}</span>
       </td>
       <td class="num">{formatBytes(bytes)}</td>
     </tr>

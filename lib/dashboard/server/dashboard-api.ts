@@ -3,6 +3,7 @@ import { StanAdmin } from '../../admin/index.js';
 import type { Overview, StanAdminOptions } from '../../admin/index.js';
 import { Redactor } from '../../admin/shared/redactor.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
+import { PeriodicTask } from '../../core/util/periodic-task.js';
 import type { ActionResponse, DashboardInfo } from './api-types.js';
 import { HttpError } from './http-error.js';
 import { invalidParameter, readParameters } from './parameters.js';
@@ -20,6 +21,8 @@ export interface DashboardApiOptions {
 const snapshotMs = 5_000;
 /** The admin renews them after half of this time. */
 const instancesAndStoresMs = 30_000;
+/** How often the throughput is read while nobody is looking, so that the chart has no gaps. */
+const sampleMs = 30_000;
 /** Below the time after which the page gives up. */
 const maxReadMs = 25_000;
 const maxCloseMs = 10_000;
@@ -35,6 +38,8 @@ export class DashboardApi {
   private readonly shared = new SharedResults(systemClock);
   private readonly searches = pLimit(maxRunningSearches);
   private readonly runningActions = new Set<Promise<unknown>>();
+  private readonly sampling = new PeriodicTask({ clock: systemClock, intervalMs: sampleMs, run: () => this.sample() });
+  private sampledAtMs = -Infinity;
   private hasActed = false;
 
   constructor({ admin, redact, payloads }: DashboardApiOptions) {
@@ -51,12 +56,23 @@ export class DashboardApi {
           return shown === undefined ? undefined : redactor.redactPayload(shown);
         },
         headers: (headers) => redactor.redactHeaders(own.headers(headers)),
+        searchedError: (text) => redactor.redactUrls(text),
       },
     });
     this.info = { driver: this.admin.driver, payloads, stores: admin.stores?.length ?? 0 };
   }
 
+  /** Begins the history of the throughput now, rather than with the first request. */
+  startSampling(): void {
+    this.sampling.start();
+    void this.sampling.runNow();
+  }
+
   async read(route: ReadRoute, input: Input): Promise<object> {
+    if (route === 'throughput') {
+      this.sampledAtMs = systemClock.nowMs();
+      this.sampling.start();
+    }
     if (route === 'overview') {
       readParameters(input, {}, {});
       return this.shared.get(route, snapshotMs, () => limitTime(this.readOverview()));
@@ -65,7 +81,7 @@ export class DashboardApi {
       throw invalidParameter('parameter "where": this dashboard does not show or search payloads');
     const key = JSON.stringify([route, input]);
     const read = async (): Promise<object> => limitTime<object>(reads[route](this.admin, input));
-    const isSearch = route === 'events' || 'q' in input;
+    const isSearch = route === 'events' || (route === 'dead-letters' && 'q' in input);
     if (isSearch) return this.shared.get(key, 0, () => this.search(read));
     return this.shared.get(key, route === 'dead-letters/outcome' ? 0 : snapshotMs, read);
   }
@@ -86,8 +102,13 @@ export class DashboardApi {
 
   /** Waits for running actions, since a replay that is cut off leaves sent entries open. */
   async close(): Promise<void> {
+    this.sampling.stop();
     await isDoneWithin(maxCloseMs, Promise.allSettled(this.runningActions));
     await this.admin.close();
+  }
+
+  private async sample(): Promise<void> {
+    if (systemClock.nowMs() - this.sampledAtMs >= sampleMs) await this.admin.throughput();
   }
 
   private readOverview(): Promise<Overview> {

@@ -151,7 +151,7 @@ const maxUserLength = 200;
 
 const internalError = new HttpError(500, 'STAN_INTERNAL_ERROR', "the request failed; the server's log has the cause");
 
-const auditedNames = 'service queue subject sequences group upTo target forMs id stream key'.split(' ');
+const auditedNames = 'service queue subject sequence sequences group upTo q target forMs id stream key'.split(' ');
 
 /** Only known names with plain values are logged, so that a request can neither forge a field nor flood the log. */
 function toAuditParameters(input: Input): Input {

@@ -16,7 +16,8 @@ const sequence = wholeNumber(1);
 const paging = { limit: wholeNumber(1, 200), cursor: text };
 const waiting = { service: text, subject, ...paging };
 const entity = { service: text, stream: text, key: text };
-const retryFilters = { subject, key: text, sequences };
+const retryFilters = { subject, key: text, q: text, group: text };
+const retrySelection = { ...retryFilters, sequences, upTo: sequence };
 const selection = { sequences, group: text, upTo: sequence };
 
 /** The GET routes, except `info` and `overview`. Each validates its parameters and calls one method. */
@@ -40,7 +41,11 @@ export const reads = {
   },
   outbox: (admin, input) => admin.outbox.list(readParameters(input, {}, waiting)),
   parked: (admin, input) => admin.parked.list(readParameters(input, {}, waiting)),
-  retries: (admin, input) => admin.retries.list(readParameters(input, {}, { ...waiting, key: text })),
+  retries: (admin, input) => admin.retries.list(readParameters(input, {}, { ...waiting, ...retryFilters })),
+  'retries/groups': (admin, input) =>
+    admin.retries.groups(readParameters(input, {}, { ...waiting, ...retryFilters, by: oneOf('error', 'key') })),
+  running: (admin, input) => admin.running.list(readParameters(input, {}, waiting)),
+  throughput: (admin, input) => admin.throughput({ sinceMs: readParameters(input, {}, { since: duration }).since }),
   schedules: (admin, input) => admin.schedules.list(readParameters(input, {}, waiting)),
   delayed: (admin, input) => admin.delayed.list(readParameters(input, {}, waiting)),
 } satisfies Record<string, (admin: StanAdmin, input: Input) => Promise<object>>;
@@ -62,13 +67,20 @@ export const actions = {
   pause: (admin, input, by) =>
     admin.pause({ ...readParameters(input, { service: text, subject }, { forMs: wholeNumber(1, maxDurationMs) }), by }),
   resume: (admin, input) => admin.resume(readParameters(input, { service: text, subject }, {})),
+  // Forgetting a whole service is left to the command.
+  forget: async (admin, input) => {
+    const { durables } = await admin.forget(readParameters(input, { service: text, subject }, {}));
+    return { done: durables.length, remaining: 0, warnings: [] };
+  },
+  'running/cancel': (admin, input, by) =>
+    admin.running.cancel({ ...readParameters(input, { service: text, subject, sequence }, {}), by }),
   'schedules/run': (admin, input) => admin.schedules.run(readParameters(input, { service: text, subject }, {})),
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/discard': (admin, input) =>
     admin.outbox.discard(readParameters(input, { service: text, subject, id: text }, {})),
-  'retries/retry': (admin, input) => admin.retries.retry(readParameters(input, { service: text }, retryFilters)),
+  'retries/retry': (admin, input) => admin.retries.retry(readParameters(input, { service: text }, retrySelection)),
   'retries/dead-letter': (admin, input, by) =>
-    admin.retries.deadLetter({ ...readParameters(input, { service: text }, retryFilters), by }),
+    admin.retries.deadLetter({ ...readParameters(input, { service: text }, retrySelection), by }),
   'parked/retry': (admin, input) => admin.parked.retry(readParameters(input, entity, {})),
   'parked/skip': (admin, input) => admin.parked.skip(readParameters(input, { ...entity, upTo: wholeNumber(0) }, {})),
 } satisfies Record<string, (admin: StanAdmin, input: Input, by: string) => Promise<ActionResult>>;

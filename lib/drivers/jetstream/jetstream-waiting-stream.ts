@@ -1,6 +1,12 @@
 import { randomUUID } from 'node:crypto';
 
-import type { RetryRecord, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
+import type {
+  ConsumerName,
+  RetryRecord,
+  StoredRetry,
+  WaitingStream,
+  WaitingStreamState,
+} from '../../core/driver/waiting-stream.js';
 import { getWaitingSubject } from '../../core/options/service.js';
 import { nsPerMs, systemClock } from '../../core/util/clock.js';
 import { takesLastRoom } from './account-quota.js';
@@ -12,6 +18,7 @@ import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { maxFillRatio } from './own-stream-table.js';
 import type { OwnStreams } from './own-streams.js';
 import { nakText } from './reading/jetstream-message.js';
+import { scanStream } from './scan-stream.js';
 import { createOwnConfig } from './stream-config.js';
 
 /** Keeps records on `<service>:waiting.event.<stream>.<consumer>.<sequence>`, and points on `<service>:waiting.point`. */
@@ -26,6 +33,7 @@ export class JetStreamWaitingStream implements WaitingStream {
   private recreating: Promise<void> | undefined;
   /** By stream and consumer. */
   private readonly isOlderConsumer = new Map<string, boolean>();
+  private readonly consumerRequests = new Map<string, Promise<ConsumerInfo>>();
 
   constructor(
     service: string,
@@ -88,30 +96,54 @@ export class JetStreamWaitingStream implements WaitingStream {
   }
 
   async *list(after: number, matches: (record: RetryRecord) => boolean): ReturnType<WaitingStream['list']> {
-    const last = (await this.find())?.state.last_seq ?? 0;
-    const consumers = new Map<string, ConsumerInfo | undefined>();
-    const isWaiting = async ({ record, revision }: StoredRetry): Promise<boolean> => {
-      const { stream, consumer } = parseAck(record.ack);
-      const key = `${stream}.${consumer}`;
-      if (!consumers.has(key)) consumers.set(key, await unlessMissing(this.api.consumerInfo(stream, consumer)));
-      const info = consumers.get(key);
-      if (info === undefined || record.sequence <= (info.ack_floor?.stream_seq ?? 0)) return false;
-      return (await this.read(record))?.revision === revision;
-    };
-    for (let revision = after; revision < last;) {
-      const found = await this.get({ seq: revision + 1, next_by_subj: `${this.prefix}.event.>` });
-      if (found === undefined || found.message.seq > last) return;
-      revision = found.message.seq;
-      const stored = parseRecord(found);
-      const isListed = stored !== undefined && matches(stored.record) && (await isWaiting(stored));
-      yield isListed ? stored : { revision, record: undefined };
+    for await (const { records } of this.scan(after, (await this.find())?.state.last_seq ?? 0)) {
+      const unacked = new Set(await this.omitAcked(records.filter(({ record }) => matches(record))));
+      for (const stored of records) {
+        const { revision, record } = stored;
+        const isListed = unacked.has(stored) && (await this.read(record))?.revision === revision;
+        yield isListed ? stored : { revision, record: undefined };
+      }
     }
+  }
+
+  async inspect(consumer?: ConsumerName): Promise<WaitingStreamState | undefined> {
+    if ((await this.find()) === undefined) return undefined;
+    const filter = consumer === undefined ? `${this.prefix}.event.>` : this.getEventSubject(consumer, '*');
+    // Past the last page, the response has the number of subjects without their names.
+    const query = { subjects_filter: filter, offset: 2 ** 30 };
+    type Response = StreamInfo & { readonly total?: number };
+    const { created, state, total = 0 } = await this.api.request<Response>(`STREAM.INFO.${this.name}`, query);
+    return { id: `${this.name} ${created}`, lastRevision: state.last_seq, count: total };
+  }
+
+  async *scan(after: number, upTo: number): ReturnType<WaitingStream['scan']> {
+    const getNext = (seq: number): Promise<StoredEvent | undefined> =>
+      this.get({ seq, next_by_subj: `${this.prefix}.event.>` });
+    for await (const { sequence, events } of scanStream(getNext, after, upTo))
+      yield { revision: sequence, records: events.flatMap((event) => parseRecord(event) ?? []) };
+  }
+
+  async readLast(consumer: ConsumerName, sequence?: number): Promise<StoredRetry | undefined> {
+    return parseRecord(await this.get({ last_by_subj: this.getEventSubject(consumer, String(sequence ?? '*')) }));
+  }
+
+  async omitAcked<Stored extends StoredRetry>(records: readonly Stored[]): Promise<Stored[]> {
+    const floors = new Map<string, number>();
+    const unacked: Stored[] = [];
+    for (const stored of records) {
+      const key = stored.id.slice(0, stored.id.lastIndexOf('.'));
+      if (!floors.has(key)) {
+        const info = await unlessMissing(this.getConsumer(stored.record.ack));
+        floors.set(key, info === undefined ? Infinity : (info.ack_floor?.stream_seq ?? 0));
+      }
+      if (stored.record.sequence > (floors.get(key) ?? 0)) unacked.push(stored);
+    }
+    return unacked;
   }
 
   async redeliver(stored: StoredRetry, deadLetterBy: string | undefined): Promise<boolean> {
     const { record, revision } = stored;
-    const { stream, consumer } = parseAck(record.ack);
-    const nowMs = getServerTimeMs(await this.api.consumerInfo(stream, consumer));
+    const nowMs = getServerTimeMs(await this.getConsumer(record.ack));
     // The server also accepts a nak for an event that is running, which would then run twice.
     if (record.retryAt <= nowMs + dueSoonMs) return false;
     let due: StoredRetry;
@@ -129,6 +161,17 @@ export class JetStreamWaitingStream implements WaitingStream {
       throw error;
     }
     return true;
+  }
+
+  /** Concurrent calls share a request, since an operator may retry thousands of events at once. */
+  private getConsumer(ack: string): Promise<ConsumerInfo> {
+    const { stream, consumer } = parseAck(ack);
+    const key = `${stream}.${consumer}`;
+    const request =
+      this.consumerRequests.get(key) ??
+      this.api.consumerInfo(stream, consumer).finally(() => this.consumerRequests.delete(key));
+    this.consumerRequests.set(key, request);
+    return request;
   }
 
   private async find(): Promise<StreamInfo | undefined> {
@@ -217,7 +260,11 @@ export class JetStreamWaitingStream implements WaitingStream {
 
   private getSubject(ack: string): string {
     const { stream, consumer, sequence } = parseAck(ack);
-    return `${this.prefix}.event.${stream}.${consumer}.${sequence}`;
+    return this.getEventSubject({ stream, name: consumer }, sequence);
+  }
+
+  private getEventSubject({ stream, name }: ConsumerName, sequence: string): string {
+    return `${this.prefix}.event.${stream}.${name}.${sequence}`;
   }
 }
 
@@ -254,7 +301,8 @@ function parseAck(ack: string): Record<'stream' | 'consumer' | 'deliveries' | 's
 }
 
 function toStored(revision: number, record: RetryRecord): StoredRetry {
-  return { revision, record, deliveries: Number(parseAck(record.ack).deliveries) };
+  const { stream, consumer, sequence, deliveries } = parseAck(record.ack);
+  return { id: `${stream}.${consumer}.${sequence}`, revision, record, deliveries: Number(deliveries) };
 }
 
 /** `undefined` for a record of another version, or anything else that a client has published there. */

@@ -1,6 +1,8 @@
+import type { HandlerActivity } from '../../core/instances/activity.js';
 import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
-import type { RunningInstance } from '../../core/instances/instance-query.js';
+import type { EventFilter, RunningInstance } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import { covers } from '../../core/options/subject-patterns.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
 import type { Problem } from '../../core/reports/problems.js';
 import type { HandlerSubscription } from './handler-subscription.js';
@@ -10,6 +12,7 @@ export function describeInstance(
   { connection: { clientId }, control }: ResolvedServerOptions,
   handlers: readonly DescribedHandler[],
   problems: readonly Problem[],
+  filter?: EventFilter,
 ): RunningInstance {
   const timings = handlers
     .filter(({ timing }) => Object.keys(timing).length > 0)
@@ -19,24 +22,40 @@ export function describeInstance(
     control,
     services: [...new Set(handlers.map(({ service }) => service))],
     timings: timings.length === 0 ? undefined : timings.slice(0, maxHandlers),
-    handlers: handlers.slice(0, maxHandlers).flatMap(({ service, subject, subscription }) => {
+    handlers: handlers.slice(0, maxHandlers).flatMap(({ service, subject, deadLetterSubject, subscription }) => {
       if (subscription === undefined) return [];
       const { handler, running, waiting } = subscription.load();
-      const failing = subscription.listFailingEvents().length;
       const { isReceiving, pipeline } = subscription;
+      const failing = pipeline.stalls.countFailing();
+      const acked =
+        filter !== undefined && covers(subject, filter.subject) ? listAcked(subscription, filter) : undefined;
       const held = pipeline.stalls.listHeld().slice(0, maxReportedPerHandler);
       const state = { isReceiving, isPaused: isPaused(subscription), isOverflowing: pipeline.isOverflowing() };
-      return { service, subject, handler, ...state, running, waiting, delayed: pipeline.delayedCount(), failing, held };
+      const counts = { running, waiting, delayed: pipeline.delayedCount(), failing };
+      return { service, subject, handler, ...state, ...counts, held, acked, deadLetterSubject };
     }),
     // A pause is no fault, and has a rule of its own.
     problems: problems.filter(({ kind }) => kind !== 'paused').slice(0, maxProblems),
   };
 }
 
+export function describeActivity(handlers: readonly DescribedHandler[]): HandlerActivity[] {
+  return handlers.slice(0, maxHandlers).flatMap(({ service, subject, subscription }) => {
+    if (subscription === undefined) return [];
+    const runs = subscription.pipeline.listLongRuns(maxReportedPerHandler);
+    return { service, subject, ...subscription.pipeline.counts, ...(runs.length > 0 && { runs }) };
+  });
+}
+
+function listAcked({ pipeline }: HandlerSubscription, { sequences, timestampsNs = [] }: EventFilter): number[] {
+  return sequences.filter((sequence, index) => pipeline.hasAcked(sequence, timestampsNs[index] ?? NaN));
+}
+
 interface DescribedHandler {
   readonly service: string;
   readonly subject: string;
   readonly timing: HandlerTiming;
+  readonly deadLetterSubject: string | undefined;
   /** `undefined` while the server starts. */
   readonly subscription: HandlerSubscription | undefined;
 }

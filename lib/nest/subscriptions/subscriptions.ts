@@ -33,7 +33,7 @@ import type { HandlerRunner } from '../handlers/run-handler.js';
 import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
-import { describeInstance } from './describe-instance.js';
+import { describeActivity, describeInstance } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
 import { toProblemOwner } from './handler-subscription.js';
 import type { HandlerSubscription } from './handler-subscription.js';
@@ -129,20 +129,23 @@ export class Subscriptions {
       service: handler.service,
       subject: handler.subject,
       timing: this.describeTiming(handler),
+      deadLetterSubject: handler.options.deadLetter?.subject,
       subscription: this.handlers.get(handler),
     });
     const presence = { runId: randomUUID(), services: [...new Set(handlers.map(({ service }) => service))] };
     const startedAtMs = systemClock.nowMs();
+    const describeRun = () => ({ runId: presence.runId, uptimeMs: Math.round(systemClock.nowMs() - startedAtMs) });
     const announce = serveFailingEvents(
       this.driver,
       getQueriedCluster(options.connection),
-      () => ({
-        ...describeInstance(options, handlers.map(describe), listProblems()),
-        runId: presence.runId,
-        uptimeMs: Math.round(systemClock.nowMs() - startedAtMs),
-      }),
+      (filter) => ({ ...describeInstance(options, handlers.map(describe), listProblems(), filter), ...describeRun() }),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
       () => [...this.handlers.values()].flatMap(({ pipeline }) => pipeline.listRunningEvents()),
+      () => ({
+        ...describeRun(),
+        clientId: options.connection.clientId,
+        handlers: describeActivity(handlers.map(describe)),
+      }),
     );
     announce({ ...presence, isStopping: this.isDraining() });
     this.announceStop = () => announce({ ...presence, isStopping: true });

@@ -1,0 +1,272 @@
+import { decodePayload, replaySubject } from '../../core/dead-letters/dead-letter.js';
+import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
+import { AdminError } from '../../core/errors/admin.js';
+import { errorText } from '../../core/errors/describe.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type * as Api from '../api/dead-letters.js';
+import * as is from '../shared/arguments.js';
+import { readChannel, readFirst } from '../shared/channel-reader.js';
+import { currentUser } from '../shared/context.js';
+import type { AdminContext } from '../shared/context.js';
+import { Deadline } from '../shared/deadline.js';
+import { ignoreUnavailable } from '../shared/session.js';
+import type { BrokerConnection } from '../shared/session.js';
+import { whileLocked } from '../shared/subject-lock.js';
+import { getGroupId, readMarker, toEntry, toGroupLabel } from './dead-letter-entry.js';
+import type { GroupLabel } from './dead-letter-entry.js';
+import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
+import { contains, toDetails, toSummary } from './describe-entry.js';
+import { filterByGroup, groupEntries, otherGroup, toGroup } from './groups.js';
+import { assertReplaysAreKept } from './resolve-queue.js';
+import type { Queue } from './resolve-queue.js';
+import { selectEntries, toSequenceFilter } from './select-entries.js';
+import { dropStep, replayStep, requireDeadLetter, takeSteps } from './settle-entries.js';
+import type { Step } from './settle-entries.js';
+
+/** One dead-letter queue, or a service's part of it, for the duration of one call. */
+export class DeadLetterQueue {
+  readonly subject: string;
+
+  constructor(
+    private readonly context: AdminContext,
+    private readonly indexes: DeadLetterIndexes,
+    private queue: Queue,
+    private readonly deadline: Deadline,
+  ) {
+    this.subject = queue.subject;
+  }
+
+  async list(query: Api.DeadLetterListQuery): Promise<Api.DeadLetterPage<Api.DeadLetterSummary>> {
+    const { group, state = 'open', q = '', limit = is.defaultLimit, cursor } = query;
+    const { view, limits } = this.context;
+    const { entries, load, partial } = await this.open();
+    const before = Number(cursor ?? Infinity);
+    const candidates = (group === undefined ? entries : filterByGroup(entries, group)).filter(
+      ({ sequence, done }) => sequence < before && (state === 'all' || state === (done?.action ?? 'open')),
+    );
+    const items: Api.DeadLetterSummary[] = [];
+    let searched = 0;
+    let last: number | undefined;
+    do {
+      const count = q === '' ? limit - items.length : Math.min(searchChunk, limits.searchedEvents - searched);
+      const chunk = candidates.splice(-count);
+      const matches: Api.DeadLetterSummary[] = [];
+      for await (const entry of load(chunk))
+        if (q === '' || contains(entry, q.toLowerCase(), view)) matches.push(toSummary(entry, view));
+      items.push(...matches.reverse());
+      searched += chunk.length;
+      last = chunk[0]?.sequence;
+    } while (
+      candidates.length > 0 &&
+      items.length < limit &&
+      searched < limits.searchedEvents &&
+      !this.deadline.isOver
+    );
+    const next = items.length > limit ? items[limit - 1]?.sequence : candidates.length > 0 ? last : undefined;
+    return { items: items.slice(0, limit), ...(next !== undefined && { next: String(next) }), partial };
+  }
+
+  /** @param labels - a cache by group id, since the index holds only the ids */
+  async groups(labels: Map<string, GroupLabel>): Promise<Api.DeadLetterPage<Api.DeadLetterGroup>> {
+    const { entries, load, partial } = await this.open();
+    const groups = [...groupEntries(entries)];
+    const samples = groups.flatMap(([id, members]) => (id === otherGroup || labels.has(id) ? [] : members.slice(-1)));
+    for await (const { deadLetter } of load(samples.sort((one, other) => one.sequence - other.sequence))) {
+      const label = toGroupLabel(deadLetter);
+      labels.set(getGroupId(label), label);
+    }
+    // The members of `other` depend on the sizes of all groups, so its `upTo` has to cover them all.
+    const lastSequence = entries.at(-1)?.sequence ?? 0;
+    const items = groups.map(([id, members]) => ({
+      queue: this.subject,
+      ...toGroup(id, members, labels.get(id), Date.now()),
+      ...(id === otherGroup && { lastSequence }),
+    }));
+    return { items, partial };
+  }
+
+  async entry(sequence: number): Promise<Api.DeadLetterDetails | undefined> {
+    const { entries, load, isIndexed } = await this.open();
+    if (!isIndexed) throw new AdminError('STAN_UNAVAILABLE', `"${this.subject}" is still being indexed; try again`);
+    for await (const entry of load(entries.filter((each) => each.sequence === sequence)))
+      return toDetails(entry, this.context.view);
+    return undefined;
+  }
+
+  async exportEntry(sequence: number, withState: boolean): Promise<Api.StoredDeadLetter | undefined> {
+    const { subject, service, channel } = this.queue;
+    if (channel === 'missing' || (channel !== 'unknown' && sequence > channel.lastSequence)) return undefined;
+    const { driver } = await this.context.session.connect();
+    const message = await readFirst(driver, subject, sequence);
+    if (message?.sequence !== sequence || readMarker(message.data) !== undefined) return undefined;
+    if (parseDeadLetterPart(message.data) !== undefined) {
+      // Only the index knows where its other parts are.
+      const { entries, load } = await this.open();
+      for await (const whole of load(entries.filter((each) => each.sequence === sequence))) return whole;
+      return undefined;
+    }
+    const entry = toEntry(message, undefined);
+    if (service !== undefined && entry.deadLetter?.service !== service) return undefined;
+    if (!withState) return entry;
+    const isMarker = ({ data }: { readonly data: Buffer }): boolean => readMarker(data)?.sequence === sequence;
+    const marker = (await readChannel(driver, subject, { startAt: { sequence }, isWanted: isMarker })).at(-1);
+    return { ...entry, done: marker === undefined ? undefined : readMarker(marker.data) };
+  }
+
+  replay(request: Api.DeadLetterReplayRequest, maxEntries: number): Promise<Api.DeadLetterActionResult> {
+    const { target = 'handler', edit } = request;
+    const queue = this.subject;
+    return this.settle(request, maxEntries, async (entries, load, { driver }) => {
+      // Reject unreadable entries, and edit, before anything is sent.
+      for await (const entry of load(entries.filter(({ kind }) => kind !== 'readable'))) requireDeadLetter(entry);
+      if (target === 'handler' && driver.reserveChannel !== undefined)
+        await assertReplaysAreKept(this.context, queue, entries);
+      const maxReplayBytes = driver.maxDataBytes(replaySubject(queue), 0) ?? Infinity;
+      if (edit === undefined)
+        return mapEach(load(entries), (entry) => replayStep(entry, queue, target, maxReplayBytes));
+      const steps: Step[] = [];
+      for await (const entry of load(entries)) {
+        const { subject, payload } = requireDeadLetter(entry);
+        const edited = await edit(decodePayload(payload), { subject, maxBytes: driver.maxDataBytes(subject, 0) ?? 0 });
+        steps.push(replayStep(entry, queue, target, maxReplayBytes, edited));
+      }
+      return steps;
+    });
+  }
+
+  drop(request: Api.DeadLetterActionRequest, maxEntries: number): Promise<Api.DeadLetterActionResult> {
+    return this.settle(request, maxEntries, async (entries) => entries.map(dropStep));
+  }
+
+  /** The entries that were replayed to their handler, and how many replays of some services are unacked. */
+  async readReplays(): Promise<{ replays: Replay[]; countUnacked: (services: Set<string | undefined>) => number }> {
+    const to = replaySubject(this.subject);
+    // A replay is acked after its new dead letter is stored, so the acks have to be read first.
+    const channel = await (await this.context.session.channels()).channel(to, ignoreUnavailable);
+    await this.reload();
+    const { entries } = await this.open();
+    const toEventKey = ({ service, subject, eventSequence }: IndexEntry): string =>
+      [service, subject, eventSequence].join();
+    const latest = new Map(entries.map((entry) => [toEventKey(entry), entry.sequence]));
+    const replays = entries
+      .filter(({ done }) => done?.to === to)
+      .map((entry) => ({
+        service: entry.service,
+        atMs: Date.parse(entry.done?.at ?? ''),
+        hasFailedAgain: latest.get(toEventKey(entry)) !== entry.sequence,
+      }));
+    const countUnacked = (services: Set<string | undefined>): number => {
+      const inboxes = channel?.subscriptions.filter((one) => services.has(getServiceName(one))) ?? [];
+      return inboxes.length === 0 ? Infinity : inboxes.reduce((sum, { total }) => sum + total, 0);
+    };
+    return { replays, countUnacked };
+  }
+
+  async open(index = this.indexes.get(this.subject)): Promise<OpenQueue> {
+    const { service, channel } = this.queue;
+    const { driver } = await this.context.session.connect();
+    const load: Load = (entries) => index.load(driver, entries);
+    if (channel === 'missing') return { entries: [], load, isIndexed: true, partial: false };
+    const isIndexed = await this.deadline.waitFor(index.refresh(driver, channel === 'unknown' ? undefined : channel));
+    const entries = index.entries.filter((entry) => service === undefined || entry.service === service);
+    return { entries, load, isIndexed, partial: !isIndexed || index.isFull };
+  }
+
+  private async settle(
+    request: Api.DeadLetterActionRequest,
+    maxEntries: number,
+    plan: PlanSteps,
+  ): Promise<Api.DeadLetterActionResult> {
+    const { dryRun = false, by = currentUser(), onProgress, signal } = request;
+    const { session, limits } = this.context;
+    const { subject: queue, deadline } = this;
+    const warnings: string[] = [];
+    const take = async (connection: BrokerConnection): Promise<Api.DeadLetterActionResult> => {
+      // The previous holder of the lock may have added markers since the queue was resolved.
+      await this.reload();
+      // A group is defined by all entries, and so is the part of a shared queue that belongs to a service.
+      const needsAll = request.all === true || request.group !== undefined || this.queue.service !== undefined;
+      const index = needsAll ? this.indexes.get(queue) : this.indexes.getPartial(queue, toSequenceFilter(request));
+      index.invalidate();
+      const { entries, load, isIndexed } = await this.open(index);
+      // An entry looks open until its marker has been read.
+      if (!isIndexed) return { done: 0, remaining: 1, steps: [], warnings: ['the queue is still being indexed'] };
+      const selected = selectEntries(entries, request);
+      const steps = await plan(selected.slice(0, maxEntries), load, connection);
+      const taken: Api.DeadLetterStep[] = [];
+      const onDone = (batch: readonly Step[]): void => {
+        for (const { sequence, action, send } of batch)
+          taken.push({ queue, sequence, action, to: send?.subject, bytes: send?.data.length ?? 0 });
+        if (!dryRun) onProgress?.(taken.length, selected.length);
+      };
+      onDone([]);
+      if (dryRun) for await (const step of steps) onDone([step]);
+      else if (signal?.aborted !== true) {
+        await takeSteps(steps, {
+          queue,
+          by,
+          onDone,
+          publish: (...message) => connection.publish(...message),
+          fits: ({ subject, data, headerText = '' }) =>
+            data.length <= (connection.driver.maxDataBytes(subject, headerText.length) ?? Infinity),
+          shouldStop: () => deadline.isOver || signal?.aborted === true,
+        }).catch((cause: unknown) => {
+          throw toStoppedError(selected, taken, cause);
+        });
+      }
+      const remaining = selected.filter(({ sequence }) => index.get(sequence) !== undefined).length - taken.length;
+      if (index.isFull) warnings.push(`only the oldest ${limits.indexedEntries} open dead letters were considered`);
+      return { done: taken.length, remaining: Math.max(0, remaining), steps: taken, warnings };
+    };
+    // A dry run changes nothing, so it needs no lock.
+    if (dryRun) return take(await session.connect());
+    return whileLocked(
+      this.context,
+      { purpose: 'dead-letters', subject: queue, owner: by, warn: (text) => warnings.push(text) },
+      take,
+    );
+  }
+
+  private async reload(): Promise<void> {
+    if (this.queue.channel === 'unknown') return;
+    const channel = await (await this.context.session.channels()).channel(this.subject, ignoreUnavailable);
+    this.queue = { ...this.queue, channel: channel ?? 'missing' };
+  }
+}
+
+interface Replay {
+  readonly service: string | undefined;
+  readonly atMs: number;
+  readonly hasFailedAgain: boolean;
+}
+
+type Load = (entries: readonly IndexEntry[]) => AsyncIterable<Api.StoredDeadLetter>;
+
+interface OpenQueue {
+  readonly entries: readonly IndexEntry[];
+  readonly load: Load;
+  readonly isIndexed: boolean;
+  readonly partial: boolean;
+}
+
+type PlanSteps = (
+  entries: readonly IndexEntry[],
+  load: Load,
+  connection: BrokerConnection,
+) => Promise<Iterable<Step> | AsyncIterable<Step>>;
+
+const searchChunk = 1_000;
+
+async function* mapEach<Item, Result>(items: AsyncIterable<Item>, map: (item: Item) => Result): AsyncGenerator<Result> {
+  for await (const item of items) yield map(item);
+}
+
+function toStoppedError(selected: readonly IndexEntry[], taken: readonly Api.DeadLetterStep[], cause: unknown): Error {
+  const done = new Set(taken.map(({ sequence }) => sequence));
+  const at = selected.find(({ sequence }) => !done.has(sequence))?.sequence ?? 0;
+  return new AdminError(
+    'STAN_UNAVAILABLE',
+    `stopped at ${at}, after ${taken.length} of ${selected.length}: ${errorText(cause)}; ${at} and the other entries stay open`,
+    { cause },
+  );
+}

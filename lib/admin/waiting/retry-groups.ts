@@ -1,0 +1,56 @@
+import { createHash } from 'node:crypto';
+import type { RetryRecord, StoredRetry } from '../../core/driver/waiting-stream.js';
+import type { RetryGroup } from '../api/retries.js';
+import { toIsoTime } from '../shared/format.js';
+import { maskError } from '../shared/mask-error.js';
+
+/** Sorts retry records into groups of one subject and one error or key. It caches for the duration of one call. */
+export class RetryGrouping {
+  private readonly masked = new Map<string, string>();
+  private readonly ids = new Map<string, string>();
+
+  getId(record: RetryRecord, by: GroupBy): string {
+    const label = JSON.stringify([by, record.subject, by === 'key' ? record.key : this.mask(record.error)]);
+    const id = this.ids.get(label) ?? createHash('sha256').update(label).digest('hex').slice(0, 12);
+    this.ids.set(label, id);
+    return id;
+  }
+
+  /** @param upTo - the last revision that was read */
+  group(service: string, records: readonly StoredRetry[], by: GroupBy, upTo: number): RetryGroup[] {
+    const groups = new Map<string, { newest: RetryRecord; members: RetryRecord[] }>();
+    for (const { record } of records) {
+      const id = this.getId(record, by);
+      const { members = [] } = groups.get(id) ?? {};
+      members.push(record);
+      groups.set(id, { newest: record, members });
+    }
+    return [...groups].map(([id, { newest, members }]) => {
+      const keys = new Set(members.map(({ key }) => key));
+      const getEarliest = (field: 'since' | 'retryAt'): string =>
+        toIsoTime(members.reduce((min, record) => Math.min(min, record[field]), Infinity));
+      return {
+        id,
+        service,
+        subject: newest.subject,
+        count: members.length,
+        error: this.mask(newest.error),
+        errors: new Set(members.map(({ error }) => this.mask(error))).size,
+        key: keys.size === 1 ? newest.key : undefined,
+        keys: keys.size - Number(keys.has(undefined)),
+        since: getEarliest('since'),
+        retryAt: getEarliest('retryAt'),
+        canDeadLetter: members.some(({ canDeadLetter }) => canDeadLetter),
+        upTo,
+      };
+    });
+  }
+
+  private mask(error: string): string {
+    const masked = this.masked.get(error) ?? maskError(error);
+    this.masked.set(error, masked);
+    return masked;
+  }
+}
+
+type GroupBy = 'error' | 'key';
