@@ -41,6 +41,7 @@ export class DashboardHost implements OnApplicationBootstrap, OnApplicationShutd
     if (admin.driver === undefined && admin.monitoring === undefined)
       logger.warn('the dashboard reads STAN through its monitoring port: set NATS_MONITORING_URL or admin.monitoring');
     const api = new DashboardApi({ admin, redact, payloads });
+    api.startSampling();
     return new DashboardServer(api, { auth, allowedHosts, readOnly, user, label, logger });
   }
 

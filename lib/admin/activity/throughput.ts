@@ -43,10 +43,13 @@ export class ThroughputMonitor {
     const counts = { handled: 0, failed: 0 };
     for (const reply of replies) {
       const isNew = last !== undefined && reply.uptimeMs <= nowMs - last.atMs;
-      const earlier = runs.get(reply.runId)?.replies ?? (isNew ? [{ ...reply, uptimeMs: 0, handlers: [] }] : []);
+      const known = runs.get(reply.runId);
+      const earlier = known?.replies ?? (isNew ? [{ ...reply, uptimeMs: 0, handlers: [] }] : []);
+      // After missed replies, the counts cover more than this period, and would show as a peak.
+      const share = known === undefined || last === undefined ? 1 : (nowMs - last.atMs) / (nowMs - known.seenAtMs || 1);
       for (const { handled, failed } of countSince(earlier.at(-1) ?? reply, reply)) {
-        counts.handled += handled;
-        counts.failed += failed;
+        counts.handled += handled * share;
+        counts.failed += failed * share;
       }
       const recent = earlier.filter(({ uptimeMs }) => reply.uptimeMs - uptimeMs <= windowMs);
       runs.set(reply.runId, { replies: [...(recent.length > 0 ? recent : earlier.slice(-1)), reply], seenAtMs: nowMs });

@@ -315,6 +315,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     check: perSubscription((subscription, channel, service, snapshot) => {
       if (!isAbandoned(snapshot, subscription) || renamedTo(channel, service) !== undefined) return undefined;
       if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
+      const owner = subscription.clientId === undefined ? 'service' : `instance "${subscription.clientId}"`;
       const moved = ' if it has moved to JetStream ("nestjs-stan migrate status"), start nothing here;';
       return {
         weight: subscription.total,
@@ -322,7 +323,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         remedy:
           `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
           `${adviseOnUnclaimed(snapshot, subscription)}otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
-        advice: `start the ${subscription.clientId === undefined ? 'service' : `instance "${subscription.clientId}"`}${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
+        advice: `start the ${owner}${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
       };
     }),
   },

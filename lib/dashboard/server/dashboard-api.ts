@@ -62,17 +62,13 @@ export class DashboardApi {
     this.info = { driver: this.admin.driver, payloads, stores: admin.stores?.length ?? 0 };
   }
 
-  /** Begins the history of the throughput now, rather than with the first request. */
+  /** Keeps the history of the throughput from the first interval on, whether or not anybody opens the page. */
   startSampling(): void {
     this.sampling.start();
-    void this.sampling.runNow();
   }
 
   async read(route: ReadRoute, input: Input): Promise<object> {
-    if (route === 'throughput') {
-      this.sampledAtMs = systemClock.nowMs();
-      this.sampling.start();
-    }
+    if (route === 'throughput') this.sampledAtMs = systemClock.nowMs();
     if (route === 'overview') {
       readParameters(input, {}, {});
       return this.shared.get(route, snapshotMs, () => limitTime(this.readOverview()));
