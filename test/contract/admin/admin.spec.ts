@@ -1,5 +1,6 @@
+import { once } from 'node:events';
 import { NonRetriableException } from 'nestjs-stan';
-import type { StanSubscriptionOptions } from 'nestjs-stan';
+import type { StanContext, StanSubscriptionOptions } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import type { StanAdminOptions } from 'nestjs-stan/admin';
 import { expect, it } from 'vitest';
@@ -71,6 +72,39 @@ contract(
         });
       },
     );
+
+    it('lists long runs, and cancels one only if it can become a dead letter', async () => {
+      const [service, subject, plain] = [fresh('reports'), fresh('export'), fresh('import')];
+      const handle = async (_data: unknown, { signal }: StanContext) => {
+        await once(signal, 'abort');
+        signal.throwIfAborted();
+      };
+      const controllers = [listenerFor(subject, {}, handle), listenerFor(plain, { deadLetter: false }, handle)];
+      const { client } = await startServiceApp(t.broker, { options: { service, drainTimeoutMs: 100 }, controllers });
+      for (const one of [subject, plain]) await client.emitAsync(one, {});
+      const { running, deadLetters } = createAdmin();
+      const runs = await eventually(async () => {
+        const { items } = await running.list({ service });
+        return items.length === 2 && items;
+      }, patiently);
+      const [cancellable, other] = [subject, plain].map((one) => runs.find((run) => run.subject === one)!);
+      expect([cancellable, other]).toMatchObject([
+        { handler: 'Listener.handle', canCancel: true },
+        { canCancel: false },
+      ]);
+      await Promise.all([
+        expect(running.cancel(other!)).rejects.toMatchObject({ code: 'STAN_REJECTED' }),
+        expect(running.cancel({ service, subject, sequence: 999_999 })).rejects.toMatchObject({
+          code: 'STAN_NOT_FOUND',
+        }),
+        running.cancel({ ...cancellable!, by: 'ann@laptop' }),
+      ]);
+      const groups = [{ subject, error: { message: 'requested by ann@laptop' } }];
+      await eventually(
+        async () => expect((await deadLetters.groups({ service })).items).toMatchObject(groups),
+        patiently,
+      );
+    });
 
     it('reports how many replayed events were handled, and how many failed again', async () => {
       let brokenBelow = 5;

@@ -100,7 +100,7 @@ contract('the dead-letters command', (t) => {
       const show = async (...args: string[]) =>
         JSON.parse((await run(t, ['show', '1', '--subject', dead, '--json', ...args])).out);
       expect(await show()).toMatchObject({ state: 'dropped' });
-      expect(Object.keys(await show('--no-state'))).toEqual(['sequence', 'storedAt', 'ageMs', 'letter']);
+      expect(Object.keys(await show('--no-state'))).toEqual(['queue', 'sequence', 'storedAt', 'ageMs', 'letter']);
       expect((await run(t, ['show', '3', '--subject', dead])).err).toContain('there is no dead letter 3');
     });
 
@@ -265,7 +265,10 @@ contract('the dead-letters command', (t) => {
     it('can be printed as JSON', async () => {
       const { dead, event } = await seedDeadLetters(t, 1);
       const { out } = await run(t, ['replay', '1', '--json', '--subject', dead]);
-      expect(JSON.parse(out)).toEqual({ dryRun: false, steps: [{ sequence: 1, action: 'replayed', to: event }] });
+      expect(JSON.parse(out)).toEqual({
+        dryRun: false,
+        steps: [{ queue: dead, sequence: 1, action: 'replayed', to: event }],
+      });
     });
   });
 

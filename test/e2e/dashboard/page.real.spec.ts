@@ -2,18 +2,18 @@ import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Controller } from '@nestjs/common';
 import type { Type } from '@nestjs/common';
-import axe from 'axe-core';
 import { NonRetriableException, StanCron, StanOutbox } from 'nestjs-stan';
 import type { StanServiceOptions } from 'nestjs-stan';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
-import type { Browser, Page, Request } from 'playwright-core';
+import type { Page, Request } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { TestBroker } from '../../support/brokers.js';
 import { brokers } from '../../support/brokers.js';
-import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';
+import { missingChromium, shows, withSkipReason } from '../../support/chromium.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { startDashboardCommand } from '../../support/dashboard.js';
+import { assertAccessible, useBrowser } from '../../support/dashboard-page.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
@@ -24,26 +24,7 @@ const html = '<img src=x onerror="document.title=1"><b>bold</b>';
 
 describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), () => {
   const postgres = usePostgres();
-  let browser: Browser;
-  beforeAll(async () => {
-    browser = await launchChromium();
-  });
-  afterAll(() => browser.close());
-
-  /** Fails the test on a script error or a violation of the content security policy. */
-  async function open(url: string): Promise<Page> {
-    const context = await browser.newContext({ viewport: { width: 1360, height: 900 } });
-    cleanUpAfterTest(() => context.close());
-    context.setDefaultTimeout(patient.timeoutMs);
-    const page = await context.newPage();
-    const errors: string[] = [];
-    page.on('pageerror', (error) => errors.push(error.message));
-    page.on('console', (message) => /Content Security|Trusted/.test(message.text()) && errors.push(message.text()));
-    cleanUpAfterTest(() => expect(errors).toEqual([]));
-    await page.clock.install();
-    await page.goto(url);
-    return page;
-  }
+  const open = useBrowser();
 
   for (const row of brokers.filter(({ name }) => !name.startsWith('embedded'))) {
     const title = row.missing === undefined ? row.title : `${row.title} (skipped: ${row.missing})`;
@@ -125,7 +106,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
 
           await page.getByRole('link', { name: 'reports.send' }).click();
           await shows(page.getByRole('region', { name: 'Schedule' }), /No run is stored/);
-          await page.getByRole('button', { name: 'Run now…' }).click();
+          await page.getByRole('button', { name: 'Run now: reports.send' }).click();
           await page.getByRole('button', { name: 'Run', exact: true }).click();
           await shows(page.getByRole('region', { name: 'Schedule' }), /Last run .*manual Succeeded/);
         });
@@ -215,7 +196,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           await follow('Backlog is growing: search');
           await shows(
             main,
-            /Falling behind .*raise concurrency.* In per second [\d.]+ Out per second [\d.]+ .*Not sent yet/,
+            /Falling behind .*raise concurrency.* In per second [\d.]+ Handled per second [\d.]+ .*Not sent yet/,
           );
           await follow('Job is not running: reports');
           await shows(main, /^reports on report\.build Offline .*has missed its run .*No instance is running/);
@@ -232,7 +213,10 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
             { action: 'retries/retry', service: 'hooks', sequences: [3], done: 1 },
           ]);
           await page.getByRole('link', { name: 'Open retries' }).click();
-          await shows(page.getByRole('region', { name: 'Retries' }), /hooks webhook\.due .*Retry all…/);
+          await shows(
+            page.getByRole('region', { name: 'Retries' }),
+            /hooks webhook\.due .*responded with 503 249 .*Retry…/,
+          );
           await page.goBack();
           await page.getByRole('link', { name: '#2', exact: true }).click();
           await shows(main, /hooks Failing .*responded with 503.*Retry ?Dead-letter….*customer-1/);
@@ -299,37 +283,6 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
         await eventually(() => expect(handled).toEqual(['behind']), patient);
       });
 
-      if (row.features.nack)
-        it('lists the events in a backoff, and retries or dead-letters them', async () => {
-          let isDown = true;
-          const handled: string[] = [];
-          const options = { backoffMs: [3_600_000], retry: false, perKey: { key: String } } as const;
-          const send = (customer: string) => {
-            if (isDown) throw new Error(html);
-            handled.push(customer);
-          };
-          const controllers = [listenerFor('webhook.due', options, send)];
-          const { client, server } = await startServiceApp(broker, { options: { service: 'hooks' }, controllers });
-          const events: string[] = [];
-          server.on('handlerError', ({ type }) => events.push(type));
-          server.on('deadLettered', ({ type }) => events.push(type));
-          await emitAll(client, 'webhook.due', ['acme', 'acme', 'globex', 'initech']);
-          await eventually(() => events.length === 4, patient);
-          const page = await open(`${(await startDashboardCommand(broker, ['--allow-writes'])).url}#/waiting`);
-          await shows(page.getByRole('region', { name: 'Retries' }), /webhook\.due 3 globex Error: <img .* 1 in /);
-          await checkLayout(page);
-          isDown = false;
-          const press = async (...names: string[]) => {
-            for (const name of names) await page.getByRole('button', { name, exact: true }).click();
-          };
-          await press('Retry all like webhook.due 1', 'Retry all');
-          await eventually(() => expect(handled).toEqual(['acme', 'acme']), patient);
-          await press('Dead-letter webhook.due 4', 'Dead-letter 1');
-          await eventually(() => events.includes('deadLettered'), patient);
-          await press('Retry webhook.due 3');
-          await eventually(() => expect(handled).toEqual(['acme', 'acme', 'globex']), patient);
-        });
-
       it('shows the broker as unavailable while it is down, and recovers without a reload', async () => {
         await startServiceApp(broker, {
           options: { service: 'search' },
@@ -367,7 +320,9 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       findings: [],
       waiting: {},
       unavailable: [],
-      deadLetters: [{ service: 'billing', queue: 'billing:dead', open: 2_500, bySubject: {}, partial: false }],
+      deadLetters: [
+        { service: 'billing', queue: 'billing:dead', open: 2_500, bySubject: {}, byService: {}, partial: false },
+      ],
     });
 
     /** Serves the real page, and replies to its API requests with `replies`, by route. */
@@ -376,7 +331,14 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       cleanUpAfterTest(() => broker.close());
       const { url } = await startDashboardCommand(broker, ['--allow-writes']);
       const page = await open('about:blank');
-      for (const [name, reply] of Object.entries(replies))
+      const throughput = () => ({
+        handledPerSecond: 0,
+        failedPerSecond: 0,
+        subscriptions: [],
+        startedAt: at,
+        history: [],
+      });
+      for (const [name, reply] of Object.entries({ throughput, running: () => ({ items: [] }), ...replies }))
         await page.route(
           ({ pathname }) => pathname === `/api/${name}`,
           async (route) => route.fulfill({ json: await reply(route.request()) }),
@@ -414,12 +376,14 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       await page.clock.runFor(20_000);
       expect(await page.evaluate('requests')).toBe(0);
       await setHidden(false);
-      await eventually(async () => expect(await page.evaluate('requests')).toBe(1));
+      // The overview, the throughput and the running events.
+      await eventually(async () => expect(await page.evaluate('requests')).toBe(3));
     });
 
     it('sends the request that each button names, also for the group "other"', async () => {
       const [service, subject] = ['billing', 'a'];
-      const group = { subject, handler: 'h', error: { name: 'Error', message: '' }, open: 2, lastSequence: 500 };
+      const queue = 'billing:dead';
+      const group = { queue, subject, handler: 'h', error: { name: 'Error', message: '' }, open: 2, lastSequence: 500 };
       const groups = [...upTo(200), 'other'].map((id) => ({ ...group, id, firstAt: at, lastAt: at, perMinute: [1] }));
       const entity = { service, subject, stream: 'order', since: at, parked: 2, attempts: 1, expected: 3 };
       const refused = { service, subject, id: 'e', state: 'refused', refusals: 1, bytes: 1 };
@@ -453,7 +417,10 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       };
 
       await shows(page.getByRole('main'), /More than 200 causes/);
-      expect(await press('Drop 2…', 'Drop 2')).toEqual(['dead-letters/drop', { service, group: 'other', upTo: 500 }]);
+      expect(await press('Drop 2…', 'Drop 2')).toEqual([
+        'dead-letters/drop',
+        { service, queue, group: 'other', upTo: 500 },
+      ]);
       await page.evaluate('location.hash = "#/waiting"');
       expect(await press('Retry e')).toEqual(['outbox/retry', { service, subject, id: 'e' }]);
       // Discarding deletes the first event with an id, so the second has no button.
@@ -557,25 +524,6 @@ async function pressByKeyboard(page: Page, text: string): Promise<void> {
   };
   await eventually(tab, { ...patient, intervalMs: 0 });
   await page.keyboard.press('Enter');
-}
-
-/** Checks WCAG 2.2 AA on a light desktop and a dark phone, where neither the page nor a table may scroll sideways. */
-async function assertAccessible(page: Page): Promise<void> {
-  if (await page.evaluate('typeof axe === "undefined"')) await page.evaluate(axe.source);
-  const run = `axe.run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'] })
-    .then(({ violations }) => violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => id + ': ' + html)))`;
-  for (const [width, colorScheme] of [
-    [375, 'dark'],
-    [1360, 'light'],
-  ] as const) {
-    await page.setViewportSize({ width, height: 900 });
-    await page.emulateMedia({ colorScheme });
-    expect(await page.evaluate(run)).toEqual([]);
-    expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
-    const scrolling = `[...document.querySelectorAll('.scroll')].filter((table) => table.scrollWidth > table.clientWidth)
-      .map((table) => table.ariaLabel)`;
-    if (width === 375) expect(await page.evaluate(scrolling)).toEqual([]);
-  }
 }
 
 /** A reverse proxy that serves `target` under /ops, and strips that path. Its URL has no trailing slash. */

@@ -24,3 +24,8 @@ it('a cause keeps the reason that Prisma gives after its code frame', () => {
     'Invalid `prisma.order.create()` invocation in … Unique constraint failed on the fields: (`id`)',
   );
 });
+
+it('the cause of a dead letter that an operator has requested keeps the name of the operator', () => {
+  const error = { name: 'DeadLetterRequest', message: 'requested by ann@laptop2; last failure: no seat 7' };
+  expect(toGroupLabel({ error } as never).error.message).toBe('requested by ann@laptop2; last failure: no seat *');
+});

@@ -19,6 +19,7 @@ describe('printed event content', () => {
     payload: { encoding: 'utf8', data: `${hostile}\n\tsecond line` },
   } as const;
   const readable: StoredDeadLetter = {
+    queue: hostile,
     sequence: 1,
     storedAt: new Date(0),
     bytes: Buffer.alloc(0),
