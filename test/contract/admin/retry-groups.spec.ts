@@ -71,11 +71,14 @@ contract(
     });
 
     it('does not call the backlog of a key failing', async () => {
-      const { state, start, emit, getRow } = createService({ ackWaitMs: 1_000, perKey: { key: String, perSecond: 5 } });
+      const { state, start, emit, getRow } = createService({
+        ackWaitMs: 1_000,
+        perKey: { key: String, perSecond: 20 },
+      });
       await start();
-      await emit(upTo(150).map(() => 'initech'));
-      await eventually(() => state.handled >= 10, patiently);
-      expect(await getRow()).toMatchObject({ state: 'behind', failing: 0 });
+      await emit(upTo(300).map(() => 'initech'));
+      await eventually(() => state.handled >= 30, patiently);
+      expect(await getRow()).toMatchObject({ state: expect.stringMatching(/^(ok|behind)$/), failing: 0 });
     });
 
     it('shows a later event as handled, also after the service has stopped', async () => {

@@ -55,7 +55,8 @@ it('shows no peak after a deploy, or after an instance has missed some queries',
 it('keeps hours of history in 120 consecutive periods, with more detail in the last hour', async () => {
   const { poll } = createSystem();
   const { startedAt } = await poll(1);
-  const { history } = await poll(2_500);
+  await poll(2_100, { sinceMs: 1 });
+  const { history } = await poll(1);
   expect(history.length).toBeLessThanOrEqual(120);
   expect(history.map(({ from }) => from)).toEqual([startedAt, ...history.slice(0, -1).map(({ to }) => to)]);
   expect(getPeak({ history })).toBeCloseTo(10);

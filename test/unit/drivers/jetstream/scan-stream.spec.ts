@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { scanStream } from '../../../../lib/drivers/jetstream/scan-stream.js';
-import { upTo } from '../../../support/contract.js';
+
+const upTo = (count: number) => [...Array(count).keys()];
 
 it.each([
   ['none', []],
