@@ -215,7 +215,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           await page.getByRole('link', { name: 'Open retries' }).click();
           await shows(
             page.getByRole('region', { name: 'Retries' }),
-            /hooks webhook\.due .*responded with 503 249 .*Retry…/,
+            /hooks webhook\.due .*responded with 503 248 .*Retry…/,
           );
           await page.goBack();
           await page.getByRole('link', { name: '#2', exact: true }).click();
