@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import { Ctx, Payload } from '@nestjs/microservices';
 import {
   ClientStan,
   NonRetriableException,
@@ -59,7 +60,7 @@ async function stageIncident() {
   const jobs = {
     'report.build': [succeed, '*/30 * * * * *'],
     'rates.fetch': [fetchRates, '0 6 * * *'],
-    'report.export': [exportReport],
+    'report.export': [exportReport, { timeoutMs: 3_600_000 }],
   };
   // The next release no longer has this handler.
   await (await start('reports', { ...jobs, 'report.archive': [succeed] })).close();
@@ -147,6 +148,7 @@ async function startApp(options, handlers, imports = []) {
     const method = subject.split('.')[1];
     const descriptor = { value: { [method]: (data, context) => handle(data, context) }[method], configurable: true };
     Object.defineProperty(Listener.prototype, method, descriptor);
+    [Payload(), Ctx()].forEach((decorate, index) => decorate(Listener.prototype, method, index));
     (typeof subscription === 'string' ? StanCron : StanEventPattern)(subject, subscription)(
       Listener.prototype,
       method,
