@@ -36,7 +36,7 @@ describe('docs/operations/admin.md', () => {
 
     const harness = await StanTestHarness.start({ module: AppModule, broker: 'jetstream' });
     cleanUpAfterTest(() => harness.close());
-    for (let id = 0; id < count; id++) await harness.emit('order:placed', id);
+    for (let id = 0; id < count; id += 1) await harness.emit('order:placed', id);
     await eventually(() => harness.facts('acked', 'order:placed').length === count);
     isFixed = true;
     return { url: harness.broker.url, handled };
