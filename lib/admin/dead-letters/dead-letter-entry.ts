@@ -44,7 +44,7 @@ export function toGroupLabel(deadLetter: DeadLetter | undefined): GroupLabel {
   if (deadLetter === undefined) return { subject: '', handler: '', error: { name: 'Unreadable', message: '' } };
   const { name, message, cause } = toCause(deadLetter.error);
   // An operator is named `user@host`, which is worth keeping.
-  const [request = ''] = (name === 'DeadLetterRequest' && /^requested by [^;]{1,200}/.exec(message)) || [];
+  const request = name === 'DeadLetterRequest' ? (/^requested by [^;]{1,200}/.exec(message)?.[0] ?? '') : '';
   const masked = request + maskError(message.slice(request.length));
   const error = { name, message: masked, ...(cause !== undefined && { cause: maskError(cause) }) };
   return { subject: deadLetter.subject, handler: deadLetter.handler, error };

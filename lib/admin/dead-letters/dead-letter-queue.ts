@@ -8,7 +8,7 @@ import * as is from '../shared/arguments.js';
 import { readChannel, readFirst } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
-import { Deadline } from '../shared/deadline.js';
+import type { Deadline } from '../shared/deadline.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import type { BrokerConnection } from '../shared/session.js';
 import { whileLocked } from '../shared/subject-lock.js';

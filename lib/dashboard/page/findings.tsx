@@ -80,7 +80,7 @@ function FindingItem({ group: [finding, ...others] }: { group: FindingGroup }): 
   );
   const cause = groups.data?.items[0];
   const link: Link = queue
-    ? ['Open dead letters', href('dead-letters', { ...queue, in: found?.queue })]
+    ? ['Open dead letters', href('dead-letters', { ...queue, in: found.queue })]
     : getLink(finding, overview.data);
   const moreSubjects = others.filter((other) => other.subject !== undefined).length;
   return (

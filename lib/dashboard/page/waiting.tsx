@@ -225,7 +225,7 @@ function ParkedRow({ item }: { item: ParkedItem }): VNode {
               Retry
             </button>
           )}
-          {state === 'missing' && hasDeadLetters === true && (
+          {state === 'missing' && hasDeadLetters && (
             <a class="button quiet" href={href('dead-letters', { service })}>
               Look in dead letters
             </a>

@@ -24,7 +24,11 @@ contract(
       const admin = new StanAdmin({ servers: t.broker.url, driver: t.broker.driver });
       cleanUpAfterTest(() => admin.close());
       return {
-        ...{ service, subject, down, state, admin },
+        service,
+        subject,
+        down,
+        state,
+        admin,
         start: () =>
           startServiceApp(t.broker, { options: { service }, controllers: [listenerFor(subject, options, handle)] }),
         emit: async (customers: string[]) => emitAll(await t.client(), subject, customers),

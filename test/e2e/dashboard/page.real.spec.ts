@@ -338,7 +338,11 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
         startedAt: at,
         history: [],
       });
-      for (const [name, reply] of Object.entries({ throughput, running: () => ({ items: [] }), ...replies }))
+      for (const [name, reply] of Object.entries<(request: Request) => unknown>({
+        throughput,
+        running: () => ({ items: [] }),
+        ...replies,
+      }))
         await page.route(
           ({ pathname }) => pathname === `/api/${name}`,
           async (route) => route.fulfill({ json: await reply(route.request()) }),

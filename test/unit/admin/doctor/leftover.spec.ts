@@ -2,7 +2,12 @@ import { expect, it } from 'vitest';
 import { isLeftover } from '../../../../lib/admin/doctor/snapshot.js';
 
 const durable = (subject: string, fields = {}) => ({
-  ...{ subject, queueGroup: 'billing', durableName: 'billing', isDurable: true, isOffline: true, unacked: 0 },
+  subject,
+  queueGroup: 'billing',
+  durableName: 'billing',
+  isDurable: true,
+  isOffline: true,
+  unacked: 0,
   ...fields,
 });
 const withHandler = (subject: string, fields = {}) => [{ handlers: [{ service: 'billing', subject, ...fields }] }];
