@@ -21,6 +21,7 @@ export const slow = {
     'core/payload/headers',
     'core/publishing/publish-ledger.property',
     'dashboard/',
+    'docs/',
     'drivers/jetstream/delayed/',
     'drivers/jetstream/jetstream-driver.scripted',
     'drivers/stan/stan-driver.sessions',
@@ -30,7 +31,6 @@ export const slow = {
     'options-objects',
     'scripts/',
     'secrets',
-    'testing/webhooks-page',
     'testing/stan-test-harness.{clock,jetstream,limits,schedules,timeouts}',
   ]),
   contract: specs('contract', [

@@ -37,6 +37,7 @@ const sidebar = [
     '/consistency/ordering': 'Ordering',
     '/consistency/batches': 'Batches',
     '/consistency/mongodb': 'MongoDB',
+    '/consistency/mongoose-service': 'Mongoose service',
   }),
   group('Operations', {
     '/operations/production': 'Going to production',

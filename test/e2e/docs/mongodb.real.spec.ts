@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { getModelToken } from '@nestjs/mongoose';
-import { expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { describeWithMongo, useMongo } from '../../support/mongodb/use-mongodb.js';
@@ -9,10 +9,26 @@ import { root, writePageFiles } from './page-files.js';
 
 const folder = await writePageFiles('mongodb-page', await readFile(join(root, 'docs/consistency/mongodb.md'), 'utf8'));
 
-describeWithMongo('the module in docs/consistency/mongodb.md', () => {
+// Its test uses the globals of Jest.
+const servicePage = (await readFile(join(root, 'docs/consistency/mongoose-service.md'), 'utf8')).replace(
+  '// orders.spec.ts\n',
+  "$&import { afterEach, beforeEach, expect, it } from 'vitest';\n",
+);
+const serviceFolder = await writePageFiles('mongoose-service', servicePage);
+
+describeWithMongo('the pages on MongoDB', () => {
   const mongo = useMongo();
 
-  it('rolls back the write of an injected model, and applies a duplicate once', async () => {
+  describe('the test in mongoose-service.md', async () => {
+    beforeAll(() => {
+      vi.stubEnv('MONGO_URI', undefined);
+      vi.stubEnv('TEST_MONGO_URI', `${mongo.server.url}${mongo.database()}`);
+    });
+    afterAll(() => void vi.unstubAllEnvs());
+    await import(join(serviceFolder, 'orders.spec.ts'));
+  });
+
+  it('the module in mongodb.md rolls back the write of an injected model, and applies a duplicate once', async () => {
     vi.stubEnv('MONGO_URI', `${mongo.server.url}${mongo.database()}`);
     cleanUpAfterTest(() => void vi.unstubAllEnvs());
     const { AppModule } = await import(join(folder, 'app.module.ts'));

@@ -1,0 +1,130 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import pg from 'pg';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
+import { usePostgres } from '../../support/postgres/use-postgres.js';
+import { latch } from '../../support/wait.js';
+import { createService, describePages, importCode, mockFetch, root, startModule } from './examples.js';
+
+const postgres = usePostgres();
+let pool;
+const query = async (sql) => (await pool.query(sql)).rows;
+
+// The examples have fixed table names, so they get a database of their own.
+beforeAll(async () => {
+  const database = postgres.schema();
+  await postgres.pool.query(`CREATE DATABASE ${database}`);
+  const url = Object.assign(new URL(postgres.url), { pathname: database }).href;
+  vi.stubEnv('DATABASE_URL', url);
+  pool = new pg.Pool({ connectionString: url });
+  await query(`
+    CREATE TABLE orders (id text PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, paid int NOT NULL DEFAULT 0);
+    CREATE TABLE ticket_copies (id text PRIMARY KEY, price int NOT NULL);
+    CREATE TABLE views (page text NOT NULL);
+  `);
+});
+afterAll(async () => {
+  vi.unstubAllEnvs();
+  await pool?.end();
+});
+
+/** Unit tests need no installed server, so these pages run with the other tests that need a mongod. */
+function runOnMongod({ path }) {
+  it('is run by test/e2e/docs/mongodb.real.spec.ts', () => {
+    expect(readFileSync(join(root, 'test/e2e/docs/mongodb.real.spec.ts'), 'utf8')).toContain(`'${path}'`);
+  });
+}
+
+describePages('docs/consistency', {
+  'exactly-once.md': ({ blocks }) => {
+    const [inbox, version] = blocks();
+
+    it('books a payment once, although it fails before its order exists and is published twice', async () => {
+      // STAN, since JetStream would drop the copy itself.
+      const harness = await startModule((await importCode(inbox)).AppModule, { broker: undefined });
+      const pay = () => harness.emit('payment:received', { orderId: 'late', amount: 20 }, { id: 'payment-1' });
+      await pay();
+      await harness.failed('payment:received');
+      await query(`INSERT INTO orders (id) VALUES ('late')`);
+      await harness.advance('31s');
+      await harness.acked('payment:received');
+      await pay();
+      await harness.acked('payment:received', (_, { sequence }) => sequence === 2);
+
+      expect(await query(`SELECT paid FROM orders WHERE id = 'late'`)).toEqual([{ paid: 20 }]);
+    });
+
+    it('with version, parks an early update until its ticket is created, and skips a stale event', async () => {
+      const [{ AppModule }, { TicketsListener }] = [await importCode(inbox), await importCode(version)];
+      const harness = await startModule({ module: AppModule, controllers: [TicketsListener] });
+      await harness.emit('ticket:updated', { id: 't1', version: 1, price: 30 });
+      await harness.delivered('ticket:updated');
+      await harness.advance('1s');
+      await harness.acked('ticket:updated');
+      expect(harness.facts('handled', 'ticket:updated')).toEqual([]);
+
+      await harness.emit('ticket:created', { id: 't1', version: 0, price: 20 });
+      await harness.handled('ticket:updated');
+      await harness.emit('ticket:created', { id: 't1', version: 0, price: 20 });
+      await harness.acked('ticket:created', undefined, { times: 2 });
+      expect(await query('SELECT * FROM ticket_copies')).toEqual([{ id: 't1', price: 30 }]);
+    });
+  },
+
+  'outbox.md': ({ blocks }) => {
+    it('publishes an event with its key and an id if its transaction commits, and none otherwise', async () => {
+      const { AppModule, OrdersService } = await importCode(blocks()[0]);
+      const harness = await startModule(AppModule);
+      const orders = harness.get(OrdersService);
+      await orders.create('1');
+      // The primary key is deferred, so this fails at the commit, after the event was added.
+      await expect(orders.create('1')).rejects.toThrow(/unique/);
+      await harness.settle();
+
+      const emitted = harness.facts('emitted', 'order:created');
+      expect(emitted).toMatchObject([{ data: { id: '1' } }]);
+      expect(Object.fromEntries(emitted[0].headers)).toMatchObject({ key: '1', id: expect.any(String) });
+    });
+  },
+
+  'ordering.md': ({ blocks }) => {
+    it('starts A1 and B1 at once, and A2 only when A1 has succeeded', async () => {
+      const firstResponse = latch<Response>();
+      const fetch = mockFetch(() => 200).mockImplementationOnce(() => firstResponse.wait());
+      const prices = () => fetch.mock.calls.map(([, { body }]) => JSON.parse(body).price);
+      const { SearchIndex } = await importCode(blocks()[0]);
+      const harness = await startModule(createService({ controllers: [SearchIndex] }));
+      await harness.emit('ticket:updated', { id: 'A', price: 1 });
+      await harness.emit('ticket:updated', { id: 'A', price: 2 });
+      await harness.emit('ticket:updated', { id: 'B', price: 3 });
+      await harness.acked('ticket:updated', ({ id }) => id === 'B');
+      expect(prices()).toEqual([1, 3]);
+
+      firstResponse.open(new Response());
+      await harness.acked('ticket:updated', undefined, { times: 3 });
+      expect(prices()).toEqual([1, 3, 2]);
+    });
+  },
+
+  'batches.md': ({ blocks }) => {
+    it('writes many events in few transactions, skips a duplicate, and fails only the bad event', async () => {
+      const { ViewsListener } = await importCode(blocks()[0]);
+      const server = { store: new PostgresEventStore(fromPg(pool)) };
+      const harness = await startModule(createService({ controllers: [ViewsListener] }), { server, broker: undefined });
+      const view = (id) => harness.emit('page:viewed', { page: id === 7 ? null : `/${id}` }, { id: `view-${id}` });
+      await Promise.all([...Array(100).keys(), 0].map(view));
+      await harness.acked('page:viewed', undefined, { times: 100 });
+
+      expect((await harness.failed('page:viewed')).data).toEqual({ page: null });
+      const [written] = await query(
+        'SELECT count(*)::int AS rows, count(DISTINCT xmin::text)::int AS commits FROM views',
+      );
+      expect(written.rows).toBe(99);
+      expect(written.commits).toBeLessThan(99);
+    });
+  },
+
+  'mongodb.md': runOnMongod,
+  'mongoose-service.md': runOnMongod,
+});

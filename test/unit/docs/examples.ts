@@ -1,0 +1,95 @@
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { describe, expect, it, vi } from 'vitest';
+import { StanModule } from 'nestjs-stan';
+import { StanTestHarness } from 'nestjs-stan/testing';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+
+export const root = join(import.meta.dirname, '../../..');
+
+/**
+ * Declares a suite for each page of a folder of the manual, and a test that fails if a page has none. A suite gets the
+ * page's code blocks, and must run at least the first.
+ */
+export function describePages(folder: string, suites: Record<string, (page: Page) => unknown>): void {
+  it(`has a test for the first example of each page in ${folder}`, () => {
+    const pages = readdirSync(join(root, folder)).filter((file) => file.endsWith('.md'));
+    expect(Object.keys(suites).sort()).toEqual(pages.sort());
+  });
+  for (const [file, suite] of Object.entries(suites))
+    describe(`${folder}/${file}`, async () => {
+      const text = readFileSync(join(root, folder, file), 'utf8');
+      const blocks = (language = 'ts') =>
+        [...text.matchAll(new RegExp(`^\`\`\`${language}\\n(.*?)^\`\`\``, 'gms'))].map(([, code]) => code);
+      await suite({ path: `${folder}/${file}`, blocks });
+    });
+}
+
+interface Page {
+  readonly path: string;
+  /** The page's code blocks in one language, by default TypeScript. */
+  blocks(language?: string): string[];
+}
+
+/** Imports pieces of code as one module, which exports all its classes. */
+export async function importCode(...pieces: string[]) {
+  // Inside the project, so that its packages resolve.
+  mkdirSync(join(root, '.cache'), { recursive: true });
+  const folder = mkdtempSync(join(root, '.cache', 'example-'));
+  try {
+    // Without a tsconfig, the file would be compiled without decorator support.
+    writeFileSync(join(folder, 'tsconfig.json'), '{ "extends": "../../tsconfig.json", "include": ["."] }');
+    writeFileSync(join(folder, 'example.ts'), pieces.join('\n').replaceAll(/^class /gm, 'export class '));
+    return await import(join(folder, 'example.ts'));
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+/** Starts a module on the embedded JetStream, unless the options name another broker. */
+export async function startModule(module, options = {}) {
+  const harness = await StanTestHarness.start({ module, broker: 'jetstream', timeoutMs: 20_000, ...options });
+  cleanUpAfterTest(() => harness.close());
+  return harness;
+}
+
+/** Runs the `main()` of an example on a free port, with more parts in its module. */
+export async function startMain(code: string, parts) {
+  const { main } = await importCode(
+    code.replace('void main();', 'export { main };').replace(', 3000)', ", 0, '127.0.0.1')"),
+  );
+  const create = NestFactory.create.bind(NestFactory);
+  let app;
+  const spy = vi.spyOn(NestFactory, 'create').mockImplementation(async (module) => {
+    app = await create({ module, ...parts }, { logger: false, abortOnError: false });
+    return app;
+  });
+  cleanUpAfterTest(() => spy.mockRestore());
+  const harness = await startModule(undefined, { app: () => main().then(() => app) });
+  return { harness, app };
+}
+
+/** The service `orders` with default options, for an example that shows only a controller or a provider. */
+export function createService(parts) {
+  @Module({})
+  class OrdersModule {}
+  return { module: OrdersModule, imports: [StanModule.forRoot({ service: 'orders' })], ...parts };
+}
+
+/** Replaces `fetch()` for one test. `respond` gets the URL and the options, and returns a status or a response. */
+export function mockFetch(respond) {
+  const fetch = vi.spyOn(globalThis, 'fetch').mockImplementation(async (url, options) => {
+    const response = await respond(url, options);
+    return typeof response === 'number' ? new Response(null, { status: response }) : response;
+  });
+  cleanUpAfterTest(() => fetch.mockRestore());
+  return fetch;
+}
+
+export function mockConsoleLog() {
+  const log = vi.spyOn(console, 'log').mockImplementation(() => undefined);
+  cleanUpAfterTest(() => log.mockRestore());
+  return log;
+}
