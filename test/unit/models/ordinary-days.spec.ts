@@ -20,6 +20,7 @@
 import { expect, it } from 'vitest';
 
 import { simulateDay } from './ordinary-day/day.js';
+import { ackWaitMs } from './ordinary-day/plan.js';
 
 const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? '1-50').split('-').map(Number);
 
@@ -36,3 +37,35 @@ it.each(['JetStream', 'STAN'])(
     expect(failures.length, `\n${failures.join('\n')}\n`).toBe(0);
   },
 );
+
+/** Random days are small, so they seldom reach these situations. */
+const days = {
+  'a large backlog follows an outage': {
+    instances: 2,
+    runMs: 1_700,
+    maxInFlight: 4,
+    episodes: [
+      { type: 'outage', atMs: 0, forMs: ackWaitMs * 1.5, runMs: 1 },
+      { type: 'burst', atMs: 1, count: 200, keys: 50, gapMs: 0 },
+    ],
+  },
+  'the events of a busy lane expire and go to another instance': {
+    instances: 1,
+    runMs: 5,
+    hasLane: true,
+    concurrency: 32,
+    episodes: [
+      { type: 'slow', atMs: 0, forMs: ackWaitMs * 1.2, runMs: ackWaitMs / 3 },
+      { type: 'burst', atMs: 1, count: 60, keys: 1, gapMs: 0 },
+      { type: 'scale', atMs: 100, instances: 2 },
+      { type: 'scale', atMs: ackWaitMs * 1.6, instances: 1 },
+      { type: 'burst', atMs: ackWaitMs * 1.7, count: 1, keys: 1, gapMs: 0 },
+    ],
+  },
+};
+
+for (const [situation, day] of Object.entries(days))
+  it.each(['JetStream', 'STAN'])(`the rules hold on %s when ${situation}`, async (broker) => {
+    const { violations } = await simulateDay(1, broker === 'JetStream', { latencyMs: 1, hasLane: false, ...day });
+    expect(violations).toEqual({});
+  });

@@ -20,8 +20,7 @@ const subject = 'work';
 const maxDayMs = ackWaitMs * 200;
 
 /** Runs the day of a seed, and returns the first violation of each rule. */
-export async function simulateDay(seed: number, isJetStream: boolean) {
-  const plan = planDay(new Random(seed), isJetStream);
+export async function simulateDay(seed: number, isJetStream: boolean, plan = planDay(new Random(seed), isJetStream)) {
   const time = new VirtualTime(seed);
   // The NATS client creates two errors for each request.
   time.replace(Error, { stackTraceLimit: 0 });
