@@ -3,9 +3,8 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
-import { formatChart } from './harness/chart.mjs';
-import { updateReadme } from './harness/readme.mjs';
-import { describeMachine, formatProfile, formatTables, formatVerdicts, updatePage } from './harness/report.mjs';
+import { publish } from './harness/published.mjs';
+import { describeMachine, formatProfile, formatTables, formatVerdicts } from './harness/report.mjs';
 import { defaultMinutes, defaultSeconds, runCase } from './harness/run-case.mjs';
 
 const usage = `Usage: npm run bench -- [NAME...] [options]
@@ -13,13 +12,14 @@ const usage = `Usage: npm run bench -- [NAME...] [options]
 Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". Without one, runs the default set.
 
   --list        print the names of the cases
+  --except NAME leave out the cases whose name contains NAME
   --quick       a tenth of the events and one round: shows that the cases run, not how fast
   --rounds N    run exactly N rounds per case
   --minutes N   start no case after this time (default ${defaultMinutes}); more also extends the timeout of each case
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json
-  --write       replace the tables and the chart in docs/reference/benchmarks.md, and the table in README.md`;
+  --write       publish the results in docs/reference/benchmarks.md and README.md; other cases keep theirs`;
 
 try {
   await main();
@@ -33,20 +33,19 @@ process.exit();
 async function main() {
   const { names, ...options } = parseOptions();
   if (options.help) return console.log(usage);
-  const cases = selectCases(await loadCases(), names, options.list);
+  const allCases = await loadCases();
+  const isIncluded = ({ name }) => options.except === undefined || !name.includes(options.except);
+  const cases = selectCases(allCases, names, options.list).filter(isIncluded);
   if (options.list) return console.log(cases.map(describeCase).join('\n'));
 
   // The `exit` listeners stop the servers and workers.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130));
-  const { machine, results } =
+  const { results } =
     options.from === undefined ? await runCases(cases, options) : JSON.parse(readFileSync(options.from, 'utf8'));
-  const tables = await formatTables(results, machine);
+  const tables = await formatTables(results);
   console.log(`\n${tables}\n${formatVerdicts(results).join('\n')}`);
   console.log(`\n${(performance.now() / 1_000).toFixed(0)} s in total`);
-  if (options.write) {
-    updatePage(tables, formatChart(results));
-    await updateReadme(results);
-  }
+  if (options.write) await publish(allCases, results);
   if (results.some(({ errors }) => errors.length > 0)) process.exitCode = 1;
 }
 
@@ -57,13 +56,13 @@ async function runCases(cases, options) {
   const run = async (benchCase, secondsPlanned, onSetUp) => {
     const secondsLeft = (endsAt - performance.now()) / 1_000;
     const result = await runCase(benchCase, { ...options, secondsLeft, secondsPlanned, onSetUp });
-    results.push(result);
+    results.push({ ...result, machine });
     const outcome = result.skipped === undefined ? `${result.seconds.toFixed(0)} s` : `skipped, ${result.skipped}`;
     console.error(`${benchCase.name}: ${outcome}`);
     for (const line of [...result.errors, ...formatVerdicts([result])]) console.error(`  ${line}`);
     if (result.profile !== undefined) console.error(formatProfile(result.profile));
     results.sort((a, b) => getRank(a) - getRank(b));
-    if (options.json !== undefined) writeFileSync(options.json, JSON.stringify({ machine, results }, null, 2));
+    if (options.json !== undefined) writeFileSync(options.json, JSON.stringify({ results }, null, 2));
   };
   const getRank = (result) => cases.findIndex(({ name }) => name === result.name);
 
@@ -77,12 +76,12 @@ async function runCases(cases, options) {
     await run(benchCase, secondsPlanned);
   }
   await Promise.all(background);
-  return { machine, results };
+  return { results };
 }
 
 function parseOptions() {
   const flags = ['list', 'quick', 'profile', 'write', 'help'].map((name) => [name, { type: 'boolean' }]);
-  const texts = ['rounds', 'minutes', 'json', 'from'].map((name) => [name, { type: 'string' }]);
+  const texts = ['except', 'rounds', 'minutes', 'json', 'from'].map((name) => [name, { type: 'string' }]);
   const { values, positionals } = parseArgs({
     options: Object.fromEntries([...flags, ...texts]),
     allowPositionals: true,
@@ -92,8 +91,8 @@ function parseOptions() {
   if (rounds !== undefined && !(Number.isInteger(rounds) && rounds > 0))
     throw new Error(`--rounds must be a positive integer, got "${values.rounds}"`);
   if (!(minutes > 0)) throw new Error(`--minutes must be a positive number, got "${values.minutes}"`);
-  if (values.write && (values.quick || values.profile || positionals.length > 0))
-    throw new Error('--write replaces all tables, so it needs a full run: leave out names, --quick and --profile');
+  if (values.write && (values.quick || values.profile))
+    throw new Error('--write publishes the results, which --quick and --profile distort: leave them out');
   return { ...values, rounds, minutes, names: positionals };
 }
 

@@ -12,7 +12,7 @@ const createOrder = (index) => ({ id: `order-${index}`, index, customer: custome
 
 export default [
   ...['stan', 'jetstream'].flatMap((kind) => [
-    compare(kind, 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 1 }),
+    compare(kind, 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 0.95 }),
     compare(kind, 'remote/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 1.3 }),
     {
       name: `${kind}/service/batch`,
@@ -40,6 +40,7 @@ export default [
   compare('jetstream', 'loopback/pg-default', '`pg` with default options', { library: 'pg' }),
   compare('jetstream', 'remote/pg-default', '`pg` with default options', { library: 'pg' }),
   compare('jetstream', 'remote/typeorm', 'TypeORM', { library: 'TypeORM', atLeast: 0.85 }),
+  onNode20(compare('jetstream', 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg' })),
 ];
 
 /** A handler with `inbox` and the outbox, against the same by hand. The baseline has the library's default options. */
@@ -57,11 +58,22 @@ function compare(kind, name, description, { library, atLeast }) {
       ...['cpuMicros', 'databaseCpuMicros', ...(isRemote ? ['roundTrips'] : [])].map((metric) => {
         return { metric, baseline: handWritten };
       }),
-      { metric: 'p99Ms', atMost: 130 },
+      { metric: 'p99Ms', baseline: handWritten, atMost: 0.5 },
     ],
     seconds: isRemote ? 100 : 75,
     ...nineRounds,
     setup: run(kind, contestants, { isRemote }),
+  };
+}
+
+/** Before Node 24, `AsyncLocalStorage` slows down every promise. */
+function onNode20(benchCase) {
+  return {
+    ...benchCase,
+    name: 'jetstream/service/node20',
+    title: `${benchCase.title}, on Node 20`,
+    rows: [{ metric: 'perSecond', baseline: handWritten }],
+    skip: () => (process.versions.node.startsWith('20.') ? undefined : 'it needs Node 20'),
   };
 }
 

@@ -21,8 +21,10 @@ const units = {
   megabytes: 'MB',
 };
 
-/** The first segment of a case's name selects its table. */
+/** A case is in the first table whose key starts its name. */
 const headings = {
+  'jetstream/service': 'Whole service on JetStream',
+  'stan/service': 'Whole service on NATS Streaming',
   stan: 'NATS Streaming',
   jetstream: 'JetStream',
   embedded: 'Embedded broker',
@@ -35,20 +37,28 @@ const generated = /(?<=<!-- results -->\n)[^]*(?=<!-- \/results -->)/;
 
 export function describeMachine() {
   const hardware = `${cpus()[0]?.model.trim()} (${cpus().length} cores, ${Math.round(totalmem() / 2 ** 30)} GiB)`;
-  const date = new Date().toISOString().slice(0, 10);
-  return `${hardware}, Node ${process.version}, ${date}, load average ${loadavg()[0].toFixed(1)} at the start`;
+  return { hardware, node: process.version, date: new Date().toISOString().slice(0, 10), load: loadavg()[0] };
 }
 
-/** One Markdown table per broker. */
-export function formatTables(results, machine) {
-  const group = ({ name }) => name.split('/')[0];
+/** The Markdown tables, each after a line that says where it was measured. */
+export function formatTables(results) {
+  const group = ({ name }) => Object.keys(headings).find((key) => name.startsWith(`${key}/`)) ?? name.split('/')[0];
   const sections = [...new Set([...Object.keys(headings), ...results.map(group)])].flatMap((key) => {
-    const lines = results.filter((result) => group(result) === key).flatMap(formatRows);
+    const members = results.filter((result) => group(result) === key);
+    const lines = members.flatMap(formatRows);
     if (lines.length === 0) return [];
     const header = '| case | unit | nestjs-stan | baseline | its result | ratio (range) |';
-    return [`### ${headings[key] ?? key}`, [header, '|-|-|-:|-|-:|-:|', ...lines].join('\n')];
+    return [`### ${headings[key] ?? key}`, formatMachines(members), [header, '|-|-|-:|-|-:|-:|', ...lines].join('\n')];
   });
-  return format([`Measured on ${machine}.`, ...sections].join('\n\n'), { parser: 'markdown' });
+  return format(sections.join('\n\n'), { parser: 'markdown' });
+}
+
+/** The cases of a table may come from several runs. A case that needs another version of Node names it in its title. */
+function formatMachines(results) {
+  const machines = results.map(({ machine }) => machine);
+  const list = (field) => [...new Set(machines.map((machine) => machine[field]))].join(' and ');
+  const load = Math.max(...machines.map((machine) => machine.load)).toFixed(1);
+  return `Measured on ${list('hardware')}, Node ${list('node')}, ${list('date')}, load average up to ${load} at the start.`;
 }
 
 function formatRows({ title, rows, skipped }) {
