@@ -89,7 +89,7 @@ function run(kind, contestants, { isRemote = false, samplesMemory = false } = {}
     const backlogs = new Map();
     return async (contestant) => {
       const [implementation, library, size] = contestants[contestant];
-      const warmCount = env.count(implementation === 'batch' ? 2_000 : 600);
+      const warmCount = env.count(implementation === 'batch' ? 8_000 : 2_000);
       const count = warmCount + env.count(size);
       if (!backlogs.has(count)) backlogs.set(count, await broker.fill(count, createOrder));
       const subjects = { input: backlogs.get(count), output: await broker.createSubject() };
