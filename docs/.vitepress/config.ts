@@ -102,13 +102,22 @@ function replaceLinksToFiles(markdown: MarkdownRenderer): void {
   });
 }
 
+/** GitHub's anchors, which the pages link to. VitePress would turn `inbox.id` into `inbox-id`. */
+function slugify(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
+    .trim()
+    .replaceAll(/\s/g, '-');
+}
+
 export default defineConfig({
   title: 'nestjs-stan',
   description: 'The NestJS transport for NATS Streaming and JetStream',
   cleanUrls: true,
   outDir: join(import.meta.dirname, '../../.cache/site'),
   cacheDir: join(import.meta.dirname, '../../.cache/vitepress'),
-  markdown: { config: replaceLinksToFiles },
+  markdown: { anchor: { slugify }, config: replaceLinksToFiles },
   themeConfig: {
     search: { provider: 'local' },
     nav: [
@@ -117,14 +126,10 @@ export default defineConfig({
       { text: 'Reference', link: '/reference/' },
       { text: 'API', link: '/api/' },
     ],
-    sidebar: [
-      ...sidebar,
-      {
-        text: 'API',
-        collapsed: true,
-        items: existsSync(apiPages) ? (JSON.parse(readFileSync(apiPages, 'utf8')) as { text: string }[]) : [],
-      },
-    ],
+    sidebar: {
+      '/': sidebar,
+      '/api/': existsSync(apiPages) ? (JSON.parse(readFileSync(apiPages, 'utf8')) as { text: string }[]) : [],
+    },
     outline: 'deep',
   },
 });
