@@ -117,6 +117,8 @@ export default defineConfig({
   cleanUrls: true,
   outDir: join(import.meta.dirname, '../../.cache/site'),
   cacheDir: join(import.meta.dirname, '../../.cache/vitepress'),
+  // Examples are 120 columns wide, and the options that they teach are often at the end of a line.
+  head: [['style', {}, '.vp-doc :is(.language-ts, .language-bash) pre code { white-space: pre-wrap; width: auto }']],
   markdown: { anchor: { slugify }, config: replaceLinksToFiles },
   themeConfig: {
     search: { provider: 'local' },
