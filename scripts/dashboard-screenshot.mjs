@@ -49,7 +49,7 @@ async function stageIncident() {
   const pool = new pg.Pool({ connectionString: postgres.url }).on('error', () => undefined);
   const store = new PostgresEventStore(fromPg(pool));
   const start = (service, handlers, options, imports) =>
-    startApp({ ...connection, service, ...options }, handlers, imports);
+    startApp({ ...connection, service, clientId: `${service}-0`, ...options }, handlers, imports);
   const succeed = () => undefined;
   const version = { stream: 'ticket', key: ({ id }) => id, version: (event) => event.version };
 
