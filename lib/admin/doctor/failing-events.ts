@@ -11,6 +11,7 @@ import { readConcurrency } from '../shared/channel-reader.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import type { Session } from '../shared/session.js';
 import { countRetries } from '../waiting/retry-counts.js';
+import type { SubscriptionRetries } from '../waiting/retry-counts.js';
 import { findProblems, isHandlerStall, toFinding } from './reported-problems.js';
 import { findHandler, toKey } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
@@ -28,16 +29,30 @@ export function checkFailing(snapshot: Snapshot): Observation[] {
 export function checkRetrying(snapshot: Snapshot): Observation[] {
   const isWanted = (event: FailingEvent): boolean =>
     getKind(event) === 'retrying' && (event.isStalled === true || (event.forMs ?? Infinity) >= longFailureMs);
-  return groupEvents(snapshot, isWanted).map((events) => {
+  const reported = groupEvents(snapshot, isWanted).map((events) => {
     const [{ sequence, forMs, error }] = events;
     const counts = findSubscriptions(snapshot, events[0]).map((subscription) => countFailing(snapshot, subscription));
     const count = Math.max(events.length, ...counts);
     const finding =
       forMs === undefined
-        ? `${formatCount(count, 'event waits', 'events wait')} for another attempt (${error})`
+        ? describeWaiting(count, error)
         : `event ${sequence} has been failing for ${formatAge(forMs)} (${error})${describeOthers(events, 'so have')}`;
     return toObservation(events, finding, adviseOnFailure(snapshot, events[0]));
   });
+  return [...reported, ...checkRetryRecords(snapshot)];
+}
+
+/** An instance reports only its own failures, so after a restart only the retry records show the events in backoff. */
+function checkRetryRecords(snapshot: Snapshot): Observation[] {
+  return snapshot.channels
+    .flatMap(({ subscriptions }) => subscriptions)
+    .flatMap((subscription) => {
+      const newest = snapshot.retries?.get(toKey(subscription))?.newest;
+      if (newest === undefined || subscription.isOffline || findReported(snapshot, subscription).length > 0) return [];
+      const event = { ...newest, service: getServiceName(subscription) };
+      const finding = describeWaiting(countFailing(snapshot, subscription), event.error);
+      return toObservation([event], finding, adviseOnRetries(snapshot, event));
+    });
 }
 
 /**
@@ -46,7 +61,7 @@ export function checkRetrying(snapshot: Snapshot): Observation[] {
  */
 export function countFailing(snapshot: Snapshot, subscription: SubscriptionFacts): number {
   const listed = findReported(snapshot, subscription);
-  const recorded = snapshot.retryCounts?.get(toKey(subscription)) ?? 0;
+  const recorded = snapshot.retries?.get(toKey(subscription))?.count ?? 0;
   const counted = recorded > 0 || listed.length === 0 ? recorded : sumFailing(snapshot, subscription);
   return Math.min(subscription.unacked, Math.max(listed.length, counted));
 }
@@ -62,23 +77,23 @@ function sumFailing({ instances = [] }: Pick<Snapshot, 'instances'>, subscriptio
 export async function readRetryCounts(
   session: Session,
   snapshot: Snapshot,
-): Promise<Pick<Snapshot, 'retryCounts' | 'failing'>> {
+): Promise<Pick<Snapshot, 'retries' | 'failing'>> {
   const rows = snapshot.channels
     .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))
     .filter(({ subscription }) => subscription.unacked > 0 && !isInternal(subscription));
-  const retryCounts = new Map<string, number>();
+  const found = new Map<string, SubscriptionRetries>();
   const handled = new Set<FailingEvent>();
   await inParallel(rows, readConcurrency, async ({ channel, subscription }) => {
     const retries = await countRetries(session, channel, subscription).catch(() => undefined);
     if (retries === undefined) return;
-    retryCounts.set(toKey(subscription), retries.count);
+    found.set(toKey(subscription), retries);
     if (sumFailing(snapshot, subscription) <= retries.count) return;
     const recorded = findReported(snapshot, subscription).filter(({ hasRecord }) => hasRecord === true);
     await Promise.allSettled(
       recorded.map(async (event) => (await retries.read(event.sequence)) === undefined && handled.add(event)),
     );
   });
-  return { retryCounts, failing: snapshot.failing?.filter((event) => !handled.has(event)) };
+  return { retries: found, failing: snapshot.failing?.filter((event) => !handled.has(event)) };
 }
 
 /** Handlers that do not return and that `findStall()` leaves out, such as those of parked and replayed events. */
@@ -182,18 +197,24 @@ export function isSubscriptionFor(subscription: SubscriptionFacts, event: Failin
   return getServiceName(subscription) === event.service && filter === (event.pattern ?? event.subject);
 }
 
-function toObservation([event]: EventGroup, finding: string, remedy: Remedy): Observation {
+type NamedEvent = Pick<FailingEvent, 'service' | 'subject' | 'sequence' | 'canDeadLetter'>;
+
+function toObservation([event]: readonly [NamedEvent, ...NamedEvent[]], finding: string, remedy: Remedy): Observation {
   return { subject: event.subject, service: event.service, finding, ...remedy, ...toEvent(event) };
 }
 
 type Remedy = Pick<Observation, 'remedy' | 'advice'>;
 
-function toEvent({ subject, sequence }: FailingEvent): Pick<Observation, 'event'> {
+function toEvent({ subject, sequence }: NamedEvent): Pick<Observation, 'event'> {
   return { event: { subject, sequence } };
 }
 
 function describeOthers({ length }: EventGroup, verb: string): string {
   return length === 1 ? '' : `; ${verb} ${length >= maxReportedPerHandler ? 'at least ' : ''}${length - 1} more`;
+}
+
+function describeWaiting(count: number, error: string): string {
+  return `${formatCount(count, 'event waits', 'events wait')} for another attempt (${error})`;
 }
 
 function describeHanging({ handler = 'its handler', sequence, forMs = 0 }: FailingEvent): string {
@@ -203,14 +224,16 @@ function describeHanging({ handler = 'its handler', sequence, forMs = 0 }: Faili
 function adviseOnFailure(snapshot: Snapshot, event: FailingEvent): Remedy {
   const { service, subject, sequence, canDeadLetter } = event;
   // `dead-letters add` would take effect only when the backoff ends.
-  if (event.hasRecord === true) {
-    const flags = [formatShellOption('service', service), formatShellOption('subject', subject)];
-    const list = ['nestjs-stan retries list', ...flags, ...(snapshot.typedFlags ?? [])].join(' ');
-    const advice = `fix what the handler depends on, then retry the events${canDeadLetter ? ', or dead-letter them' : ''}`;
-    return { remedy: `${advice}; to list them: ${list}`, advice };
-  }
+  if (event.hasRecord === true) return adviseOnRetries(snapshot, event);
   if (!canDeadLetter) return { remedy: 'fix the handler, or give it the option deadLetter' };
   const add = deadLetterCommand(subject, service, sequence, getServiceFlags(snapshot, service));
   const start = 'fix what the handler depends on, or if the event itself is bad';
   return { remedy: `${start}: ${add}`, advice: `${start}, dead-letter it` };
+}
+
+function adviseOnRetries(snapshot: Snapshot, { service, subject, canDeadLetter }: NamedEvent): Remedy {
+  const flags = [formatShellOption('service', service), formatShellOption('subject', subject)];
+  const list = ['nestjs-stan retries list', ...flags, ...(snapshot.typedFlags ?? [])].join(' ');
+  const advice = `fix what the handler depends on, then retry the events${canDeadLetter ? ', or dead-letter them' : ''}`;
+  return { remedy: `${advice}; to list them: ${list}`, advice };
 }

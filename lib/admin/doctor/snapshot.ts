@@ -11,6 +11,7 @@ import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspe
 import type { Serverz } from '../../stan-monitoring/index.js';
 import type { Finding } from '../api/overview.js';
 import type { SeenInstance } from '../shared/instance-roster.js';
+import type { SubscriptionRetries } from '../waiting/retry-counts.js';
 
 /** The input of the doctor's rules. */
 export interface Snapshot {
@@ -37,7 +38,7 @@ export interface Snapshot {
   readonly failing?: readonly FailingEvent[] | undefined;
   readonly instances?: readonly RunningInstance[] | undefined;
   /** The retry records of each subscription by its `toKey()`, if its service keeps any. */
-  readonly retryCounts?: ReadonlyMap<string, number> | undefined;
+  readonly retries?: ReadonlyMap<string, SubscriptionRetries> | undefined;
   /** Instances that have recently ended without a shutdown, or do not respond. */
   readonly crashed?: readonly SeenInstance[] | undefined;
   /** By the `toKey()` of their subscription. */

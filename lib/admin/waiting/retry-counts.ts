@@ -1,4 +1,4 @@
-import type { ConsumerName, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
+import type { RetryRecord, StoredRetry } from '../../core/driver/waiting-stream.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
 import type { Session } from '../shared/session.js';
@@ -6,6 +6,8 @@ import type { Session } from '../shared/session.js';
 export interface SubscriptionRetries {
   /** Its events that have a retry record. */
   readonly count: number;
+  /** The record of the latest failure. */
+  readonly newest: RetryRecord | undefined;
   /** The record of one event. */
   read(sequence: number): Promise<StoredRetry | undefined>;
 }
@@ -25,16 +27,12 @@ export async function countRetries(
   const consumer = { stream, name };
   const state = await waiting?.inspect(consumer).catch(() => undefined);
   if (waiting === undefined || state === undefined) return undefined;
-  const count = state.count > 0 && (await areLeftOver(waiting, consumer, subscription)) ? 0 : state.count;
-  return { count, read: (sequence) => waiting.readLast(consumer, sequence) };
-}
-
-/** A crash right after an ack leaves a record behind, and so does `forget`. The newest stands for all. */
-async function areLeftOver(
-  waiting: WaitingStream,
-  consumer: ConsumerName,
-  subscription: SubscriptionFacts,
-): Promise<boolean> {
-  const newest = await waiting.readLast(consumer).catch(() => undefined);
-  return newest !== undefined && isAcked(subscription, newest.record.sequence);
+  const last = state.count > 0 ? await waiting.readLast(consumer).catch(() => undefined) : undefined;
+  // A crash right after an ack leaves a record behind, and so does `forget`. The newest stands for all.
+  const areLeftOver = last !== undefined && isAcked(subscription, last.record.sequence);
+  return {
+    count: areLeftOver ? 0 : state.count,
+    newest: areLeftOver ? undefined : last?.record,
+    read: (sequence) => waiting.readLast(consumer, sequence),
+  };
 }

@@ -74,6 +74,24 @@ contract(
       expect(await getRow()).toMatchObject({ state: 'failing', failing: 30 });
     });
 
+    it('reports them after a restart, until they have been handled', async () => {
+      const { service, subject, admin, down, start, emit, untilGroups } = createService();
+      const app = await start();
+      await emit(['acme', 'acme']);
+      await untilGroups('key', [{ count: 2 }]);
+      await app.close();
+      await start();
+      const getFindings = async () => (await admin.overview()).findings.filter((one) => one.service === service);
+      const finding = expect.stringMatching(/^2 events wait for another attempt \(Error: attempt \d has failed/);
+      const remedy = expect.stringContaining('nestjs-stan retries list');
+      expect(await getFindings()).toMatchObject([{ rule: 'retrying', subject, finding, remedy }]);
+
+      down.clear();
+      await admin.retries.retry({ service });
+      await untilGroups('key', []);
+      expect(await getFindings()).toEqual([]);
+    });
+
     it('does not call the backlog of a key failing', async () => {
       const { state, start, emit, getRow } = createService({
         ackWaitMs: 1_000,
