@@ -91,7 +91,7 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
             {error}
           </p>
         )}
-        <div class="row">
+        <div class="row buttons">
           <span class="grow dim small">Recorded as {info.user}</span>
           <button type="button" onClick={cancel}>
             {{ confirming: action.dismissLabel ?? 'Cancel', running: 'Stop', stopping: 'Stopping…' }[phase]}
