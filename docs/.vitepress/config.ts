@@ -102,13 +102,16 @@ function replaceLinksToFiles(markdown: MarkdownRenderer): void {
   });
 }
 
-/** GitHub's anchors, which the pages link to. VitePress would turn `inbox.id` into `inbox-id`. */
+/**
+ * GitHub's anchors, which the pages link to: VitePress would turn `inbox.id` into `inbox-id`. The exception is the
+ * underscore, which becomes a hyphen in the links of the API pages.
+ */
 function slugify(heading: string): string {
   return heading
     .toLowerCase()
     .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')
     .trim()
-    .replaceAll(/\s/g, '-');
+    .replaceAll(/[\s_]/g, '-');
 }
 
 export default defineConfig({
