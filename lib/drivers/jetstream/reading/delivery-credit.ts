@@ -51,8 +51,10 @@ export class DeliveryCredit {
     const free = maxInFlight - this.usedCredit - requestedCount;
     if (free <= 0) return 0;
     const demand = Math.min(request.demand?.() ?? Infinity, maxInFlight);
-    const room = Math.min(free, Math.max(demand - requestedCount, this.expiredCount));
-    return requestedCount > 0 && room * 4 < demand ? 0 : room;
+    // The server serves pull requests in turn, so a request for each expired message would crowd out the other members.
+    if (requestedCount === 0) return Math.min(free, Math.max(demand, this.expiredCount));
+    const room = Math.min(free, demand - requestedCount);
+    return room * 4 < demand ? 0 : Math.max(0, room);
   }
 
   requested(count: number): void {

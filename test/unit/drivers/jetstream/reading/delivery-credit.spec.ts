@@ -1,0 +1,30 @@
+import { expect, it } from 'vitest';
+
+import { DeliveryCredit } from '../../../../../lib/drivers/jetstream/reading/delivery-credit.js';
+import type { JetStreamMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
+import { FakeClock } from '../../../../support/fake-clock.js';
+
+it('a busy member keeps one pull request open for its expired events, not one for each', async () => {
+  const clock = new FakeClock();
+  const batches: number[] = [];
+  const pull = () => {
+    const batch = credit.available();
+    if (batch === 0) return;
+    batches.push(batch);
+    credit.requested(batch);
+  };
+  const credit = new DeliveryCredit({ maxInFlight: 64, demand: () => -3 }, 1_000, clock, pull);
+  const receive = () =>
+    credit.arrived({ arrivedAtMs: clock.nowMs(), isOpen: true, holdsCredit: true } as JetStreamMessage);
+  for (let count = 0; count < 10; count += 1) {
+    receive();
+    await clock.advance(10);
+  }
+
+  await clock.advance(1_000);
+  expect(batches).toEqual([1]);
+
+  receive();
+  pull();
+  expect(batches).toEqual([1, 9]);
+});
