@@ -52,7 +52,7 @@ async function run(t: Contract, isPooled: boolean, checkout?: string) {
   const [input, output] = [fresh('order'), fresh('accepted')];
   const { url, clusterId } = t.broker;
   const common = { url, clusterId, broker: t.name, service: fresh('orders'), input, output, databaseUrl };
-  const otherProgram = checkout === undefined ? program : await linkProgram(checkout);
+  const otherProgram = checkout === undefined ? program : await linkProgram(checkout, t.name);
   const starters = {
     other: () => startMember(otherProgram, { ...common, name: 'other' }),
     // PgBouncer before 1.21 has no prepared statements.
@@ -144,9 +144,9 @@ async function startDatabase(): Promise<string> {
   return postgres.url;
 }
 
-/** Copies the program into an app whose packages are those of the checkout. */
-async function linkProgram(checkout: string): Promise<string> {
-  const app = join(import.meta.dirname, '../../.cache/ledger-peer');
+/** Copies the program into an app whose packages are those of the checkout. The brokers run in parallel, so each has its own. */
+async function linkProgram(checkout: string, broker: string): Promise<string> {
+  const app = join(import.meta.dirname, `../../.cache/ledger-peer-${broker}`);
   await rm(app, { recursive: true, force: true });
   await mkdir(join(app, 'node_modules'), { recursive: true });
   await writeFile(join(app, 'package.json'), '{}');
