@@ -113,7 +113,7 @@ export interface OutboxState {
  */
 export interface OutboxEvent {
   readonly subject: string;
-  /** The ordering key. A delayed event has none here, only in its headers. */
+  /** The event's `key`. A delayed event has none here, only in its headers. */
   readonly key: string | undefined;
   /** The headers in text form, including id and key. */
   readonly headerText: string;
