@@ -9,8 +9,11 @@ import { addConnectionFlags } from './shared/connection.js';
 import { printJson, printTable } from './shared/output.js';
 import { createProgram, onRun, runProgram, toHandledSubject, toSequence } from './shared/program.js';
 
+const ownGroupHint =
+  'for a handler with its own queueGroup, pass that name as --service; "retries list" without --service shows all';
+
 interface RetryFlags extends ConnectionFlags {
-  readonly service: string;
+  readonly service?: string;
   readonly subject?: string;
   readonly key?: readonly string[];
   readonly all?: boolean;
@@ -31,26 +34,27 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
       ]);
 
   const list = addCommand('list', 'list the events, each with its last error')
-    .option('--service <name>', 'only this service')
+    .option('--service <name>', "only this service, or a handler's own queue group")
     .option('--limit <count>', 'at most this many events', toSequence, 100)
     .option('--json', 'print JSON');
   onRun(list, async (sequences: number[] | undefined, flags: RetryFlags) => {
-    const query = { ...toRequest(sequences, flags), limit: flags.limit };
+    const query = { ...toFilter(sequences, flags), service: flags.service, limit: flags.limit };
     const { items, next, unavailable } = await withAdmin(flags, io, (admin) => admin.retries.list(query));
     const rows = items.map((item) => toCells(item, io.now().getTime()));
     if (flags.json === true) printJson(io, items);
     else if (items.length > 0) printTable(io, columns, rows);
     else if (unavailable.length === 0) io.stderr.write('no events wait for a retry\n');
+    if (flags.json !== true && flags.service !== undefined && items.length === 0) printMessage(io.stderr, ownGroupHint);
     if (next !== undefined) printMessage(io.stderr, 'more events wait; raise --limit to see them');
     return printUnavailable(io, unavailable) ? 1 : 0;
   });
 
   const addAction = (name: string, description: string, method: 'retry' | 'deadLetter', outcome: string): void => {
     const command = addCommand(name, description)
-      .requiredOption('--service <name>', 'the service whose events wait')
+      .requiredOption('--service <name>', "the service whose events wait, or their handler's own queue group")
       .option('--all', 'all events of the service');
-    onRun(command, async (sequences: number[] | undefined, flags: RetryFlags) => {
-      const request = toRequest(sequences, flags);
+    onRun(command, async (sequences: number[] | undefined, flags: RetryFlags & { readonly service: string }) => {
+      const request = { ...toFilter(sequences, flags), service: flags.service };
       if ((request.sequences ?? request.subject ?? request.keys) === undefined && flags.all !== true)
         throw new CommandError('select events by their sequences, --subject or --key, or add --all');
       const { done, warnings, isServiceUnknown } = await withAdmin(flags, io, (admin) =>
@@ -58,6 +62,7 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
       );
       if (isServiceUnknown === true) throw new CommandError(warnings.join('; '));
       printWarnings(io, warnings);
+      if (done === 0) printMessage(io.stderr, ownGroupHint);
       printLine(io.stdout, `${formatCount(done, 'event')} ${outcome}`);
     });
   };
@@ -67,8 +72,8 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
   return runProgram(program, argv, io);
 }
 
-function toRequest(sequences: number[] | undefined, { service, subject, key: keys }: RetryFlags): RetryRequest {
-  return { service, subject, keys, sequences: sequences?.length === 0 ? undefined : sequences };
+function toFilter(sequences: number[] | undefined, { subject, key: keys }: RetryFlags): Omit<RetryRequest, 'service'> {
+  return { subject, keys, sequences: sequences?.length === 0 ? undefined : sequences };
 }
 
 const columns = ['SERVICE', 'SUBJECT', 'SEQUENCE', 'KEY', 'FAILURES', 'WAITING', 'NEXT', 'ERROR'].map((title) => ({
