@@ -42,7 +42,7 @@ const exceptions: [habit: keyof typeof habits, adapters: RegExp, outcome: 'loud'
   ['own commit, throw', /./, /Leave commit and rollback to the store/, 'transaction'],
   ['nested transaction, throw', /mongoose/, /a nested `connection.transaction\(\)` commits by itself/],
   ['timer after a success', /^(TypeORM|Kysely|Knex|Prisma|MikroORM|mongo)/, 'loud'],
-  ['timer after a failure', /TransactionHost over TypeORM/, /`TransactionHost` sends it to another connection/],
+  ['timer after a failure', /TransactionHost over TypeORM/, /a late write is not rolled back/],
   ['entity loaded earlier', /MikroORM/, /Load entities in the handler/],
   ['entity loaded earlier', /implicit/, /Load documents in the transaction/],
   ['error that a filter swallows', /./, /filter that swallows an error commits/],
