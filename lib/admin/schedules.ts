@@ -158,7 +158,8 @@ export class Schedules implements Api.StanAdminSchedules {
           subject,
           expression: schedule.expression,
           timeZone: schedule.timeZone,
-          noOverlap: record?.noOverlap === true,
+          // The schedule is stored only after the start, and instances before 0.4.0 do not report the option.
+          noOverlap: running?.noOverlap === true || record?.noOverlap === true,
           state: running === undefined ? unreported : 'active',
           nextDueAt: running?.nextDueAt,
         };

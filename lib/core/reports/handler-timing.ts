@@ -21,15 +21,19 @@ export interface CronInfo {
   readonly timeZone: string;
   /** ISO 8601, in UTC. */
   readonly nextDueAt: string;
+  /** Set if the job has that option. */
+  readonly noOverlap?: true;
 }
 
 /** Copies the valid fields of what an instance has reported. Any client can send such a reply. */
 export function parseHandlerTiming(value: unknown): HandlerTiming {
   const { cron, backoffMs, rateLimit, perSecond } = (value ?? {}) as Record<string, unknown>;
-  const { expression, timeZone, nextDueAt } = (cron ?? {}) as Record<string, unknown>;
+  const { expression, timeZone, nextDueAt, noOverlap } = (cron ?? {}) as Record<string, unknown>;
   const isDelays = Array.isArray(backoffMs) && backoffMs.length <= 100 && backoffMs.every(Number.isSafeInteger);
   return {
-    ...(isText(expression) && isText(timeZone) && isText(nextDueAt) && { cron: { expression, timeZone, nextDueAt } }),
+    ...(isText(expression) &&
+      isText(timeZone) &&
+      isText(nextDueAt) && { cron: { expression, timeZone, nextDueAt, ...(noOverlap === true && { noOverlap }) } }),
     ...(isDelays && { backoffMs: backoffMs as number[] }),
     ...(isText(rateLimit) && { rateLimit }),
     ...(typeof perSecond === 'number' && { perSecond }),

@@ -81,7 +81,8 @@ export class CronJobs {
   }
 
   getInfo(handler: SubscribableHandler): CronInfo | undefined {
-    return this.publishers.get(handler)?.info;
+    const info = this.publishers.get(handler)?.info;
+    return info !== undefined && handler.cron?.noOverlap === true ? { ...info, noOverlap: true } : info;
   }
 
   recordSuccess(handler: SubscribableHandler): void {

@@ -106,6 +106,18 @@ contract(
       expect(await t.broker.facts.sequences(subject)).toEqual([1]);
     });
 
+    t.only('nack', 'respects noOverlap although the schedule is not stored', async () => {
+      const { service, subject, job, start, admin } = createJob(exclusive);
+      const list = `${service}:cron-schedules`;
+      job.work = () => new Promise(() => undefined);
+      await start({ drainTimeoutMs: 1 });
+      await eventually(async () => (await t.broker.facts.sequences(list)).length > 0, patiently);
+      await (await t.client()).emitAsync(list, { version: 1, schedules: [] });
+      await admin.schedules.run({ subject });
+      await expect(admin.schedules.run({ subject })).rejects.toThrow(/has noOverlap/);
+      expect(await t.broker.facts.sequences(subject)).toEqual([1]);
+    });
+
     t.only('nack', 'redelivers the run of a lost instance only with force', async () => {
       const { subject, job, start, admin, expectListed } = createJob(exclusive);
       const proxy = await startTcpProxy(() => t.broker.port);
