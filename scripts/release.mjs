@@ -1,5 +1,6 @@
-// `node scripts/release.mjs 1.2.3` dates the changelog's "Unreleased" section, sets the version, checks that the package can
-// be packed, commits and tags. Publishing is a separate step: npm publish.
+// `node scripts/release.mjs 1.2.3` names the "Unreleased" sections of the changelog and the upgrade notes, sets the version
+// of the package and of the sample's image, checks that the package can be packed, records its API, commits and tags.
+// Publishing is a separate step: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,11 +10,23 @@ const version = process.argv[2];
 if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('expected a version such as 1.2.3');
 if (git('status', '--porcelain') !== '') fail('there are changes that are not committed');
 
-const changelog = join(root, 'CHANGELOG.md');
-const text = readFileSync(changelog, 'utf8');
-if (!text.includes('\n## Unreleased\n')) fail('CHANGELOG.md has no "## Unreleased" section: nothing to release');
+if (git('tag', '--list', `v${version}`) !== '') fail(`the tag v${version} already exists`);
+if (!readFileSync(join(root, 'CHANGELOG.md'), 'utf8').includes('\n## Unreleased\n'))
+  fail('CHANGELOG.md has no "## Unreleased" section: nothing to release');
+
 const date = new Date().toISOString().slice(0, 10);
-writeFileSync(changelog, text.replace('\n## Unreleased\n', `\n## ${version} (${date})\n`));
+edit('CHANGELOG.md', (text) =>
+  text
+    .replace('\n## Unreleased\n', `\n## ${version} (${date})\n`)
+    .replaceAll('upgrading.md#unreleased', `upgrading.md#${version.replaceAll('.', '')}`),
+);
+edit('docs/reference/upgrading.md', (text) =>
+  text
+    .replace('\n## Unreleased\n', `\n## ${version}\n`)
+    .replace('\n### Other changes\n', `\n### Other changes in ${version}\n`),
+);
+for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]').split('\n'))
+  edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');
 run('npm', 'run', 'build:package');
 run('node', join(root, 'scripts', 'check-package.mjs'));
@@ -22,6 +35,11 @@ run('git', 'add', join('test', 'released', version));
 run('git', 'commit', '-am', `Release ${version}`);
 run('git', 'tag', `v${version}`);
 console.log(`v${version} is committed and tagged. Now: git push --follow-tags && npm publish`);
+
+function edit(file, change) {
+  const path = join(root, file);
+  writeFileSync(path, change(readFileSync(path, 'utf8')));
+}
 
 function git(...args) {
   return execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim();
