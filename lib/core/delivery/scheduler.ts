@@ -40,6 +40,8 @@ export class Scheduler implements LimitUser, Backlog {
   private isStarting = false;
   /** See `waitForRedelivery()`. */
   private unorderedUntilMs = -Infinity;
+  /** When the first wait for a redelivery since the last start ended in vain. */
+  private missedAtMs = Infinity;
   private state: 'open' | 'paused' | 'stopped' = 'open';
   private readonly idle = new IdleSignal(() => !this.isBusy());
 
@@ -328,15 +330,19 @@ export class Scheduler implements LimitUser, Backlog {
 
   /**
    * With one slot, later events must not overtake an event that the server is about to redeliver here. Once such an event
-   * has gone to another member there is no order to keep, and two members that both wait might never start anything.
+   * has gone to another member there is no order to keep, and two members that both wait might never start anything. It
+   * has gone if the server delivered other events at about its time, or since an earlier wait that was also in vain.
    */
   private waitForRedelivery(event: TrackedEvent, nowMs: number): boolean {
     const { options } = this.setup;
     if (options.concurrency > 1 || this.lanes !== undefined || !this.policy.isShared) return false;
     const deadlineMs = nowMs + event.ackWaitLeftMs(nowMs);
     const leftMs = deadlineMs + redeliveryDelayMs - nowMs;
-    if (leftMs <= 0 && this.host.lastArrivalMs() > deadlineMs - redeliveryDelayMs)
-      this.unorderedUntilMs = nowMs + redeliveryTimeoutMs(options.ackWaitMs);
+    if (leftMs <= 0) {
+      if (this.host.lastArrivalMs() > Math.min(deadlineMs - redeliveryDelayMs, this.missedAtMs))
+        this.unorderedUntilMs = nowMs + redeliveryTimeoutMs(options.ackWaitMs);
+      this.missedAtMs = Math.min(this.missedAtMs, nowMs);
+    }
     if (leftMs <= 0 || nowMs < this.unorderedUntilMs) return false;
     if (!this.timers.has(event)) this.startTimer(event, leftMs, () => this.startReady());
     return true;
@@ -362,6 +368,7 @@ export class Scheduler implements LimitUser, Backlog {
 
   private start(event: TrackedEvent): void {
     event.start();
+    this.missedAtMs = Infinity;
     this.running += 1;
     this.keys?.started(event);
     this.host.run(event);

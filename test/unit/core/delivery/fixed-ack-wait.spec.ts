@@ -68,6 +68,18 @@ describe('without timeoutMs, a queued event', () => {
     expect(started(harness)).toEqual([1, 3]);
   });
 
+  it('does not block the only slot forever if each redelivery goes to another instance', async () => {
+    const harness = new PipelineHarness({ ...group, concurrency: 1 });
+    await arriveAll(harness, 2);
+    await finishAfter(harness, 8_000);
+    // Each event arrives 2 s before the ack wait of the previous one ends, and has too little left after that.
+    for (let sequence = 3; sequence <= 6; sequence += 1) {
+      await harness.arrive(sequence);
+      await harness.clock.advance(8_000);
+    }
+    expect(started(harness)).toEqual([1, 5]);
+  });
+
   it('no longer blocks the only slot once an event has gone to another instance', async () => {
     const harness = new PipelineHarness({ ...group, concurrency: 1 });
     await arriveAll(harness, 2);
