@@ -140,12 +140,17 @@ export class EventLedger implements SharedLedger {
     if (lost.length === 0 && this.heard.size < maxRanges) this.heard.add(clientId);
     if (host.findsGaps) for (const { from, to } of received) history.received.add(from, to);
     if (this.members?.includes(clientId) === true) for (const { from, to } of earlier) history.received.add(from, to);
+    for (const { from, to } of acked) history.ackedByPeers.add(from, to);
     for (const sequence of unacked.keys()) {
       const isTakenOver = includes(held, sequence) && !host.holds(sequence);
       if (isTakenOver || includes(acked, sequence) || includes(lost, sequence)) unacked.delete(sequence);
     }
+    // A member that stops may not know that another one has acked what it leaves.
+    const open = left
+      .flatMap((range) => history.acked.listMissing(range))
+      .flatMap((range) => history.ackedByPeers.listMissing(range));
     if (host.tracksAcks && countSequences(left) + unacked.size <= maxUnacked)
-      for (const { from, to } of left.flatMap((range) => history.acked.listMissing(range)))
+      for (const { from, to } of open)
         for (let sequence = from; sequence <= to; sequence += 1)
           if (!unacked.has(sequence)) unacked.set(sequence, { redelivered: true, timestampNs: 0 });
     host.losses.add(this.owner, 'unacked', lost);
@@ -261,8 +266,13 @@ const rareCheckMs = 60_000;
 const clockSkewMs = 2_000;
 
 /** Acks of redeliveries are rare, so a set of their own keeps them for much longer. */
-function createHistory(): Readonly<Record<'received' | 'acked' | 'ackedAgain', SequenceRanges>> {
-  return { received: new SequenceRanges(), acked: new SequenceRanges(), ackedAgain: new SequenceRanges() };
+function createHistory(): Readonly<Record<'received' | 'acked' | 'ackedAgain' | 'ackedByPeers', SequenceRanges>> {
+  return {
+    received: new SequenceRanges(),
+    acked: new SequenceRanges(),
+    ackedAgain: new SequenceRanges(),
+    ackedByPeers: new SequenceRanges(),
+  };
 }
 
 function toRecord({ timestampNs, expiresAtMs }: UnackedEvent, redelivered: boolean): UnackedEvent {

@@ -141,6 +141,18 @@ describe.each(['stan', 'jetstream'] as const)('an unacked event that %s has drop
     expect(other.lost).toEqual([[1, 1, 1]]);
   });
 
+  it('is not lost if its member stops after another one has acked it and stopped', async () => {
+    const { group, one, other } = setUp();
+    const last = group.join('last');
+    other.handle([1], redelivered);
+    // As when both stop at the same moment, `one` leaves before it has received the other's acks.
+    one.crash();
+    other.stop();
+    one.stop();
+    await last.check();
+    expect(last.lost).toEqual([]);
+  });
+
   it('is reported beside a member without a ledger only if it was not due', async () => {
     const { group, one } = setUp();
     group.announce('old');
