@@ -14,7 +14,7 @@ import { getConfiguredAckWaitMs } from '../../core/options/timeout.js';
 import type { LossOwner } from '../../core/reports/lost-events.js';
 import { describeProblem, toStallProblem } from '../../core/reports/problems.js';
 import type { Problem, ProblemScope } from '../../core/reports/problems.js';
-import { systemClock } from '../../core/util/clock.js';
+import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
 import { Mutex } from '../../core/util/synchronization.js';
 import { findOldEvents } from '../diagnostics/old-events.js';
@@ -263,6 +263,8 @@ export class HandlerSubscription {
     // While a slow handler runs, each redelivery of a waiting event would use up one of its deliveries.
     if (!this.isOrdered()) this.open?.stopReceiving?.();
     await this.pipeline.whenIdle();
+    // The server ignores acks for a closed subscription.
+    if (this.subscribed.options.ackMode === 'manual') await isDoneWithin(manualAckGraceMs, this.pipeline.whenAcked());
     await this.closeMembers();
   }
 
@@ -349,6 +351,9 @@ export class HandlerSubscription {
     );
   }
 }
+
+/** How long a pause waits for acks after the last handler has returned. It is short, since the app may never send them. */
+const manualAckGraceMs = 1_000;
 
 export function toProblemOwner({
   service,

@@ -5,6 +5,7 @@ import { parseDeadLetterRequests } from '../../../../lib/core/dead-letters/dead-
 import { encodePauses } from '../../../../lib/core/instances/pauses.js';
 import { SubscribeFailedError } from '../../../../lib/core/errors/connection.js';
 import { ServerStan } from '../../../../lib/index.js';
+import type { StanContext } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 
@@ -110,10 +111,45 @@ it('restores the dead-letter requests before it subscribes, if STAN delivers the
   await server.close();
 });
 
-async function started(handler: () => Promise<void> = () => Promise.resolve()) {
+describe('a pause of a handler that has returned without its manual ack', () => {
+  async function pauseBeforeAck() {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const contexts: StanContext[] = [];
+    const { server, pause, driver } = await started(async (_data, context) => void contexts.push(context), {
+      ackMode: 'manual',
+    });
+    onTestFinished(() => server.close());
+    const subscription = driver.subscriptionOf(subject);
+    subscription.deliver();
+    await settled();
+    await pause(subject);
+    return { subscription, ack: () => contexts[0]?.ack() };
+  }
+
+  it('closes the subscription as soon as the ack is sent', async () => {
+    const { subscription, ack } = await pauseBeforeAck();
+    await vi.advanceTimersByTimeAsync(200);
+    expect(subscription.closed).toBe(false);
+    ack();
+    await settled();
+    expect(subscription.closed).toBe(true);
+  });
+
+  it('closes the subscription after a second if no ack follows', async () => {
+    const { subscription } = await pauseBeforeAck();
+    await vi.advanceTimersByTimeAsync(1_000);
+    expect(subscription.closed).toBe(true);
+  });
+});
+
+async function started(
+  handler: (data: unknown, context: StanContext) => Promise<void> = () => Promise.resolve(),
+  options?: object,
+) {
   const driver = new FakeDriver({ acksAtOnce: true });
   const server = new ServerStan({ clusterId: 'test', clientId: 'orders-0', control }, () => driver);
-  server.addHandler(subject, handler, true);
+  server.addHandler(subject, handler, true, options);
   const listening = server.listen((error) => expect(error).toBeUndefined());
   await settled();
   const pause = async (...subjects: readonly string[]) => {
