@@ -4,8 +4,8 @@
  * connections, restarts of the broker and retention limits.
  *
  * - `handled`: every stored event is handled, or dead-lettered for a reason.
- * - `loss`: an event that a limit has dropped before that is reported as lost, and no other is. `retention.ts` says when
- *   the count is only a lower bound.
+ * - `loss`: an event that a limit has dropped before that is reported as lost, and no other is, unless its ack was
+ *   lost. `retention.ts` says when the count is only a lower bound.
  * - `order`: with `version` or `singleActive`, an event starts only when the earlier ones of its key are done. A lane alone
  *   promises that for the events that no other instance has received.
  * - `limit`: no instance exceeds `concurrency`, its pool, a lane or the limits of `perKey`.
@@ -15,16 +15,19 @@
  * - `once`: no event succeeds twice, unless an instance was killed or lost contact, a run without `timeoutMs`
  *   outlasted the ack wait, or a manual ack came after a shutdown.
  * - `idle`: no instance has a free slot for more than two ack waits while an event that it may start is waiting
- *   anywhere. It may not start an event that waits for a retry, its lane, a limit, or room in its `maxInFlight`.
+ *   anywhere. It may not start an event that waits for a retry, its lane, a limit, or room in its `maxInFlight`. On
+ *   JetStream with `timeoutMs`, the time counts from the event's last handover, since the server may choose a busy instance.
  * - `health`: health is `up` two ack waits after the last failure and its delay.
- * - `spacing`: the runs of a rate limit are evenly spaced.
+ * - `spacing`: the runs of a rate limit are evenly spaced, apart from an instance's first after a pause or a loss of contact.
  * - `log`: without a kill, a failure or a run that outlasted the ack wait, the log blames no event for a crash.
  *
  * STAN cannot restart an ack wait, has no naks, and chooses the instance itself, so it has these exceptions:
  *
  * - `once`: a run's time counts from its delivery, and a handover takes 1.1 s off the ack wait. An event that was
  *   unacked during a pause may have less of it left.
- * - `exclusive`: any loss of contact excuses it, since a new session gives up the events of the old one.
+ * - `exclusive`: any loss of contact of either instance excuses it, since a new session gives up the events of the old one.
+ * - `loss`: events that were dropped before the first delivery are not reported.
+ * - `log`: an event may be blamed after four deliveries to other instances or during a pause.
  * - `delay`: only the instance in which an event has failed knows its delay.
  * - `idle`: an instance only has to start some event every two ack waits, or with a rate limit, some instance has to. A
  *   lane waits for the whole delay of a deferred event, even if another instance has handled it sooner.
@@ -51,6 +54,14 @@ it.each(['JetStream', 'STAN'])(
     expect(failures.length, `\n${failures.join('\n')}\n`).toBe(0);
   },
 );
+
+it.each([
+  ['JetStream', 2360, 'a manual ack follows a pause'],
+  ['STAN', 3168, 'two instances stop at the same moment'],
+  ['STAN', 4769, 'instances with one slot each wait for redeliveries that go to the others'],
+])('the rules hold on %s with seed %i, when %s', async (broker, seed) => {
+  expect((await simulateDay(seed, broker === 'JetStream')).violations).toEqual({});
+});
 
 /** Random days are small, so they seldom reach these situations. */
 const days = {
@@ -115,3 +126,10 @@ for (const [situation, day] of Object.entries(days))
     const { violations } = await simulateDay(1, broker === 'JetStream', { latencyMs: 1, hasLane: false, ...day });
     expect(violations).toEqual({});
   });
+
+// The rule `idle` accepts handovers that reach only busy instances.
+it('on JetStream, an instance that is added while long jobs wait runs some of them', async () => {
+  const day = days['an instance is added while long jobs wait'];
+  const { timeline } = await simulateDay(1, true, { latencyMs: 1, hasLane: false, ...day });
+  expect(timeline.filter((line) => line.includes('pod-2 starts')).length).toBeGreaterThanOrEqual(4);
+});

@@ -169,7 +169,7 @@ class Day {
   private async silence(forMs: number | undefined): Promise<void> {
     const pod = this.pods[0]!;
     pod.link.silence(forMs);
-    if (forMs === undefined) this.rules.abandonedConnection();
+    if (forMs === undefined) this.rules.abandonedConnection(pod.instance);
     await this.awaitContact([pod], forMs ?? this.plan.latencyMs + 1);
   }
 
@@ -316,10 +316,12 @@ class Day {
     if (error !== undefined) throw error;
     const { ackAfterMs } = this.plan;
     if (ackAfterMs === 0) context.ack();
-    else if (ackAfterMs !== undefined)
+    if (ackAfterMs === undefined || ackAfterMs === 0) this.rules.retention.acked(instance, run.event);
+    else
       setTimeout(() => {
         // A shutdown does not wait for an ack that follows the run.
-        run.event.mayRepeat ||= instance.state !== 'up';
+        if (instance.state === 'up') this.rules.retention.acked(instance, run.event);
+        else run.event.mayRepeat = true;
         context.ack();
       }, ackAfterMs);
   }

@@ -14,6 +14,9 @@ export interface Instance {
   fullAtMs: number;
   /** The periods in which the broker received nothing from it. */
   readonly gaps: Period[];
+  lastStartMs: number;
+  /** Whether the broker still has a silent connection of it. */
+  hasAbandonedConnection?: boolean;
 }
 
 export interface Period {
@@ -45,6 +48,9 @@ export interface Event {
   deliveredAtMs: number;
   /** When each instance first received it. */
   readonly receivers: Map<Instance, number>;
+  readonly deliveries: { readonly instance: Instance; readonly isDuringPause: boolean }[];
+  /** Whether it has started in an instance that cannot tell its earlier deliveries from crashes. */
+  mayBeBlamed?: boolean;
   failed?: { readonly instance: Instance; readonly untilMs: number };
   /** Its failed deliveries, apart from those that asked to retry later. */
   failures: number;

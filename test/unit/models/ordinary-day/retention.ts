@@ -11,6 +11,7 @@ import type { VirtualTime } from './virtual-time.js';
 /** Knows which events the plan's limit has dropped, and checks the rule `loss`. */
 export class Retention {
   private readonly reported = new Map<Instance, number>();
+  private readonly acks: { readonly event: Event; readonly instance: Instance; readonly atMs: number }[] = [];
 
   constructor(
     private readonly plan: Plan,
@@ -28,12 +29,33 @@ export class Retention {
     this.reported.set(instance, (this.reported.get(instance) ?? 0) + count);
   }
 
-  /** @param lostCount - the dropped events that were neither handled nor dead-lettered */
-  findViolation(lostCount: number): string | undefined {
+  /** Call it when a run has succeeded, or at its later manual ack unless the instance is shutting down. */
+  acked(instance: Instance, event: Event): void {
+    this.acks.push({ event, instance, atMs: Date.now() });
+  }
+
+  /** @param lost - the dropped events that were neither handled nor dead-lettered */
+  findViolation(lost: readonly Event[]): string | undefined {
     // Each instance reports the loss of the whole group.
     const count = Math.max(0, ...this.reported.values());
-    const isWrong = count > lostCount || (count < lostCount && this.isExact());
-    return isWrong ? `${lostCount} events are lost, and ${count} reported` : undefined;
+    const isWrong = count > lost.length + this.countUnacked() || (count < this.countVisible(lost) && this.isExact());
+    return isWrong ? `${lost.length} events are lost, and ${count} reported` : undefined;
+  }
+
+  /** The dropped events that were handled, but whose acks may all have been lost. */
+  private countUnacked(): number {
+    const arrived = this.acks.filter(
+      ({ instance, atMs }) => !instance.gaps.some(({ fromMs, untilMs }) => atMs >= fromMs && atMs <= untilMs),
+    );
+    const acked = new Set(arrived.map(({ event }) => event));
+    const handled = [...this.events.values()].filter(({ successes }) => successes.length > 0);
+    return handled.filter((event) => this.isDropped(event) && !acked.has(event)).length;
+  }
+
+  /** On STAN, an instance cannot tell whether an earlier one has handled the events before the first delivery. */
+  private countVisible(lost: readonly Event[]): number {
+    const first = [...this.events.values()].find(({ deliveries }) => deliveries.length > 0);
+    return lost.filter(({ id }) => this.isJetStream || id > (first?.id ?? 0)).length;
   }
 
   /** The count is a lower bound if instances come and go or lose contact, and on JetStream if there are several. */

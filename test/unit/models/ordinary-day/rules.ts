@@ -18,6 +18,9 @@ const pullExpiryMs = 30_000;
 /** A loss is reported within this time. */
 const lossReportMs = 15_000;
 
+/** On STAN, an instance suspects a crash loop after this many deliveries to other instances or during a pause. */
+const suspiciousDeliveries = 4;
+
 /** Watches a day from outside, and judges it by the rules that `ordinary-days.spec.ts` states. */
 export class Rules {
   /** The first violation of each rule. */
@@ -41,6 +44,7 @@ export class Rules {
   /** Since when no stored event is left to handle, and nothing runs. */
   private quietSinceMs = Date.now();
   private pauseEndMs = -Infinity;
+  private lastPunctualStartMs = -Infinity;
   private disturbedUntilMs = -Infinity;
   private readonly serverAckWaitMs: number;
   private readonly starts: StartRules;
@@ -68,6 +72,7 @@ export class Rules {
       keyBusyAtMs: new Map(),
       fullAtMs: 0,
       gaps: [],
+      lastStartMs: -Infinity,
     };
     this.instances.push(instance);
     return instance;
@@ -107,7 +112,8 @@ export class Rules {
   }
 
   /** JetStream sends events to the pull requests of a silent connection until they expire. */
-  abandonedConnection(): void {
+  abandonedConnection(instance: Instance): void {
+    instance.hasAbandonedConnection = true;
     if (this.isJetStream) this.holdUntil(Date.now() + pullExpiryMs);
   }
 
@@ -137,6 +143,7 @@ export class Rules {
       deliveredAtMs: 0,
       successes: [],
       receivers: new Map(),
+      deliveries: [],
       failures: 0,
       isDone: false,
     };
@@ -151,6 +158,7 @@ export class Rules {
     this.record(`${instance.name} receives ${id}`);
     const event = this.events.get(id)!;
     Object.assign(event, { holder: instance, deliveredAtMs: Date.now() });
+    event.deliveries.push({ instance, isDuringPause: Date.now() < this.pauseEndMs });
     // STAN counts the ack wait of an event that it resends to a resumed durable from the end of the previous one.
     const isResent = event.receivers.size > 0 && Math.abs(Date.now() - this.pauseEndMs) < slackMs;
     if (isResent && !this.isJetStream) event.mayRepeat = true;
@@ -179,7 +187,11 @@ export class Rules {
     this.starts.check(run);
     this.runs.add(run);
     if (!this.isJetStream) instance.busyAtMs = run.startMs;
-    this.useRate(this.rate, this.plan.perSecond, id);
+    const unexplained = event.deliveries.filter((delivery) => delivery.instance !== instance || delivery.isDuringPause);
+    event.mayBeBlamed ||= !this.isJetStream && unexplained.length >= suspiciousDeliveries;
+    this.checkSpacing(run);
+    instance.lastStartMs = run.startMs;
+    this.useRate(this.rate, this.plan.perSecond);
     this.useRate(event.key, this.plan.perKey?.perSecond);
     return run;
   }
@@ -264,7 +276,7 @@ export class Rules {
   checkEnd(logLines: readonly string[]): void {
     const left = this.listStored();
     if (left.length > 0) this.violate('handled', `${left.length} events are left, first ${left[0]!.id}`);
-    const wrongCount = this.retention.findViolation(this.listDropped().length);
+    const wrongCount = this.retention.findViolation(this.listDropped());
     if (wrongCount !== undefined) this.violate('loss', wrongCount);
     const twice = [...this.events.values()].filter(
       ({ successes, mayRepeat }) =>
@@ -272,7 +284,8 @@ export class Rules {
         successes.filter(({ state }) => state !== 'killed').length > 1,
     );
     if (twice.length > 0) this.violate('once', `${twice.length} events succeeded twice, first ${twice[0]!.id}`);
-    const blame = logLines.find((line) => line.includes('may be the cause'));
+    const isExcused = (line: string) => this.events.get(Number(/event (\d+)/.exec(line)?.[1]))?.mayBeBlamed === true;
+    const blame = logLines.find((line) => line.includes('may be the cause') && !isExcused(line));
     if (blame !== undefined && this.isPlain) this.violate('log', blame);
   }
 
@@ -328,6 +341,8 @@ export class Rules {
     const peers = this.plan.singleActive === true ? this.instances : [instance];
     const busyAtMs = Math.max(...peers.map((peer) => peer.busyAtMs));
     const fullAtMs = Math.max(...peers.map((peer) => peer.fullAtMs));
+    // The server chooses who gets an event that is handed over, and may choose a busy instance.
+    const handsOver = this.isJetStream && this.plan.timeoutMs !== undefined;
     const lanes = new Set<Key>();
     for (const event of this.open) {
       const { key, holder } = event;
@@ -339,6 +354,7 @@ export class Rules {
         instance.keyBusyAtMs.get(key) ?? 0,
         holder === instance ? 0 : fullAtMs,
         event.dueAtMs,
+        handsOver && holder !== instance ? event.deliveredAtMs : 0,
         hasLane ? key.lastEndMs : 0,
         key.usedUpAtMs,
         this.rate.usedUpAtMs,
@@ -348,21 +364,35 @@ export class Rules {
     }
   }
 
-  /** @param id - given if the runs must be evenly spaced */
-  private useRate(rate: Rate, perSecond: number | undefined, id?: number): void {
+  private checkSpacing({ instance, event, startMs }: Run): void {
+    const { perSecond, connections } = this.plan;
+    // A run that has its point may still wait for a connection.
+    if (perSecond === undefined || connections !== undefined) return;
+    // An instance reserves its next point, and uses it late if a pause or a loss of contact has held it up.
+    const isAfterPause = instance.lastStartMs < this.pauseEndMs && Math.abs(startMs - this.pauseEndMs) < slackMs;
+    const isAfterGap = instance.gaps.some(
+      ({ fromMs, untilMs }) => instance.lastStartMs <= fromMs && startMs < untilMs + slackMs,
+    );
+    if (this.isJetStream && (isAfterPause || isAfterGap)) return;
+    const gapMs = startMs - this.lastPunctualStartMs;
+    this.lastPunctualStartMs = startMs;
+    if (gapMs < 1_000 / perSecond - 150)
+      this.violate('spacing', `event ${event.id} starts ${gapMs} ms after the previous run`);
+  }
+
+  private useRate(rate: Rate, perSecond: number | undefined): void {
     if (perSecond === undefined) return;
     const intervalMs = 1_000 / perSecond;
     const gapMs = Date.now() - rate.lastStartMs;
     rate.lastStartMs = Date.now();
     if (!this.isJetStream || gapMs < intervalMs * 2.5 + this.plan.latencyMs * 10)
       rate.usedUpAtMs = Math.max(rate.usedUpAtMs, Date.now() + intervalMs);
-    // A run that has its point may still wait for a connection.
-    if (id !== undefined && gapMs < intervalMs - 150 && this.plan.connections === undefined)
-      this.violate('spacing', `event ${id} starts ${gapMs} ms after the previous run`);
   }
 
   private setState(instance: Instance, state: Instance['state']): void {
     instance.state = state;
+    // The silent connection still subscribes to the inbox, which keeps the last pull requests of the new one open.
+    if (instance.hasAbandonedConnection === true && state !== 'stopped') this.abandonedConnection(instance);
     this.record(`${instance.name} is ${state}`);
   }
 

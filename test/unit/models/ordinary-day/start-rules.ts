@@ -105,6 +105,9 @@ export class StartRules {
 
   private checkExclusive({ instance, event }: Run): void {
     if (this.plan.timeoutMs === undefined) return;
+    // STAN gives the waiting events of a lost session to other members, and does not tell their instance.
+    const hasLostContact = instance.gaps.some(({ untilMs }) => untilMs >= (event.receivers.get(instance) ?? Infinity));
+    if (!this.isJetStream && hasLostContact && event.holder !== instance) return;
     for (const other of this.runs) {
       if (other.event !== event || other.instance === instance || other.instance.state === 'killed') continue;
       const gaps = other.instance.gaps.filter(({ untilMs }) => untilMs >= other.deliveredAtMs);
