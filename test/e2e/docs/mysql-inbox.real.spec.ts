@@ -1,10 +1,12 @@
 // @module-tag weekly
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { createPool } from 'mysql2/promise';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { findMysqld, startMysql } from '../../support/mysql/start-mysql.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { latch } from '../../support/wait.js';
 import { root, writePageFiles } from './page-files.js';
 
@@ -83,6 +85,29 @@ describe.skipIf(mysql === undefined)(`${path} (${reason})`, async () => {
     expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
     expect(errors.map((error) => store.isConflict(error))).toEqual([true]);
     expect(await readPaid()).toEqual([20, 20]);
+  });
+
+  it('commits nothing after a statement has got no response, even if the work catches that, and recovers', async () => {
+    const url = new URL(mysql.url);
+    const proxy = await startTcpProxy(() => Number(url.port));
+    const proxied = createPool({ uri: Object.assign(new URL(url), { port: proxy.port }).href, connectionLimit: 1 });
+    cleanUpAfterTest(() => proxied.end());
+    const remote = new MysqlInbox(proxied, 1);
+    const errors = [];
+    const work = async (tx) => {
+      await add(tx);
+      proxy.swallow('toClient');
+      vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+      const statement = add(tx, 'B').catch((error) => errors.push(error));
+      vi.advanceTimersByTime(20_000).useRealTimers();
+      await statement;
+    };
+    await expect(remote.transaction(work)).rejects.toThrow(/closed/);
+    expect(errors).toMatchObject([{ name: 'TimeoutError' }]);
+
+    proxy.restore();
+    await remote.transaction(add);
+    expect(await readPaid()).toEqual([20, 0]);
   });
 
   it('rejects an id that the column would cut off', async () => {

@@ -1,4 +1,5 @@
 // @module-tag slow
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { Controller } from '@nestjs/common';
 import { MessagePattern } from '@nestjs/microservices';
@@ -104,6 +105,15 @@ describePages('docs/recipes', {
       expect(sent('late')).toEqual(published.filter((subject) => subject !== 'order.confirmed'));
     });
 
+    it('sends nothing when the start of an ended checkout is published again', async () => {
+      const { harness, send, sent } = await startTwoInstances([(await importCode(saga)).Checkout]);
+      for (const subject of ['order.placed', 'stock.reserved', 'payment.received', 'order.placed'])
+        await send(subject, 'A');
+      await harness.settle();
+
+      expect(sent('A')).toEqual(['order.confirmed', 'payment.charge', 'stock.reserve']);
+    });
+
     it('if it asks first, keeps a paid order although the deadline overtakes the payment', async () => {
       @Controller()
       class Sources {
@@ -183,6 +193,28 @@ describePages('docs/recipes', {
       });
       await harness.acked('reports:dead');
       expect(await exports.find(id)).toMatchObject({ done: 1, result: null, error: 'page 2: status 400' });
+    });
+
+    it('clears the error of a failed job as soon as it runs again', async () => {
+      const response = latch();
+      const fetch = mockFetch(() => response.wait().then(() => 200));
+      const { harness, exports } = await start();
+      const id = randomUUID();
+      await pool.query(`INSERT INTO exports (id, pages, done, error) VALUES ($1, 2, 1, 'status 400')`, [id]);
+      await harness.emit('export.due', { id });
+      await eventually(() => fetch.mock.calls.length === 1);
+      const running = await exports.find(id).finally(() => response.open());
+      await harness.acked('export.due');
+
+      expect(running).toMatchObject({ done: 1, result: null, error: null });
+    });
+
+    it('responds with 404 for an unknown id, and acks its event', async () => {
+      const { harness, exports } = await start();
+      const id = randomUUID();
+      await expect(exports.find(id)).rejects.toMatchObject({ status: 404 });
+      await harness.emit('export.due', { id });
+      await harness.acked('export.due');
     });
   },
 
