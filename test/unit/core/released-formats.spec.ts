@@ -10,6 +10,7 @@ import { DeadLetterAssembler, parseDeadLetterReference } from '../../../lib/core
 import type { DeadLetter } from '../../../lib/core/dead-letters/dead-letter.js';
 import { decodePayload, originalHeaderText, parseDeadLetter } from '../../../lib/core/dead-letters/dead-letter.js';
 import { newerPausesVersion, parsePauses } from '../../../lib/core/instances/pauses.js';
+import { parseSubscriptionRecord } from '../../../lib/core/instances/subscription-record.js';
 import { decodeHeaders } from '../../../lib/core/payload/headers.js';
 
 const read = (file: string) =>
@@ -78,6 +79,12 @@ describe('done markers written by an earlier release', () => {
 describe('pauses written by an earlier release', () => {
   it('are parsed completely', () => {
     expect(parsePauses(toBytes(pauses1))).toEqual(pauses1.paused);
+  });
+
+  it('keep their groups, and the subscriptions that are stored with them', () => {
+    const stored = read('pauses/1-groups.json') as { paused: object[]; subscriptions: object[] };
+    expect(parsePauses(toBytes(stored))).toEqual(stored.paused);
+    expect(parseSubscriptionRecord(toBytes(stored))).toEqual(stored.subscriptions);
   });
 
   it('are recognized by their version if a newer release wrote them', () => {
