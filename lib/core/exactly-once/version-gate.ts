@@ -79,14 +79,16 @@ export class VersionGate {
     data: unknown,
     delivery: HandlerDelivery,
   ): Promise<Advance | 'elsewhere'> {
-    const { store } = this.setup;
+    const { store, clock } = this.setup;
     const found = { isEarly: false };
     try {
       return await inTransaction(store, 'run a parked event', async (tx, run) => {
         const taken = await store.takeParked(tx, entity);
         if (taken === undefined) return 'elsewhere';
         // If it has failed in another process while it waited here, it is due only after the delay of that failure.
-        const outcome = taken.attempts > attempts ? 'early' : await store.advance(tx, entity);
+        // A failure with `countsAsAttempt: false` changes only the date.
+        const hasFailed = taken.attempts > attempts || taken.notBeforeMs > clock.epochMs();
+        const outcome = hasFailed ? 'early' : await store.advance(tx, entity);
         found.isEarly = outcome === 'early';
         if (found.isEarly) throw new StillEarly();
         if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx), delivery);

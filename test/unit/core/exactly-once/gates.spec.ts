@@ -458,13 +458,16 @@ it('the store is not probed for writability while events are being applied', asy
 });
 
 describe('a parked event', () => {
-  it('does not run if it has failed in another instance while it was waiting here', async () => {
+  it.each([
+    ['has failed', {}],
+    ['was deferred without an attempt', { isUncounted: true }],
+  ])('does not run if it %s in another instance while it was waiting here', async (_, counting) => {
     const orders = new Orders();
     await orders.handle('a', 1);
     orders.pipeline.pause();
     await orders.handleAndRunParked('a', 0);
     const [parked] = await orders.store.listParked('orders', { limit: 1 });
-    const failure = { notBeforeMs: orders.clock.epochMs() + 3_600_000, lastError: 'declined' };
+    const failure = { notBeforeMs: orders.clock.epochMs() + 3_600_000, lastError: 'declined', ...counting };
     await orders.store.transaction((tx) => orders.store.failParked(tx, parked!, failure));
     expect(orders.pipeline.waitingCount()).toBe(1);
     orders.pipeline.resume();
