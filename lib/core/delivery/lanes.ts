@@ -88,8 +88,7 @@ export class Lanes {
       this.awaitExpired(entry);
       return;
     }
-    const timeoutMs = redeliveryTimeoutMs(this.setup.ackWaitMs, event.failure?.deferMs);
-    this.giveUpAfter(entry, Math.min(timeoutMs, maxTimerMs), () => this.remove(event));
+    this.awaitFailed(entry);
   }
 
   /** An event's ack wait has restarted, which the head of a lane may be waiting for. */
@@ -129,10 +128,11 @@ export class Lanes {
     else this.setup.expire(event);
   }
 
-  /** Inserts an event in stored order, but never ahead of one that has begun. */
+  /** Inserts an event in stored order, but never ahead of one that is running or about to be retried. */
   private insert(key: string, event: TrackedEvent, notBeforeMs: number): void {
     const lane = this.lanes.get(key) ?? { key, head: undefined, tail: undefined, lastArrivalMs: -Infinity };
     this.lanes.set(key, lane);
+    if (lane.head !== undefined) this.yieldTo(event, lane.head);
     let previous = lane.tail;
     while (previous?.hasBegun === false && byTime(previous.event, event) > 0) previous = previous.previous;
     const next = previous === undefined ? lane.head : previous.next;
@@ -153,6 +153,14 @@ export class Lanes {
     this.arrived(entry);
   }
 
+  /** A head that still waits for its first slot makes way for an earlier event. */
+  private yieldTo(arrived: TrackedEvent, head: LaneEntry): void {
+    const { event } = head;
+    if (!head.hasBegun || event.state !== 'queued' || event.tries > 0 || byTime(event, arrived) <= 0) return;
+    head.hasBegun = false;
+    this.setup.withdraw(event);
+  }
+
   private arrived({ lane, event }: LaneEntry): void {
     if (event.source.kind === 'delivered') lane.lastArrivalMs = Math.max(lane.lastArrivalMs, event.arrivedAtMs);
     this.startHead(lane);
@@ -166,6 +174,26 @@ export class Lanes {
       head.hasBegun = true;
       this.begin(head.event, head.notBeforeMs);
     } else if (hasExpired(head.event)) this.awaitExpired(head);
+  }
+
+  /**
+   * A member of a shared group pulls only while it has room, which the events behind a failed one may have taken. So before
+   * the lane gives up, it pulls once more; the server sends redeliveries before new events.
+   */
+  private awaitFailed(entry: LaneEntry): void {
+    const { clock, ackWaitMs, isSharedGroup } = this.setup;
+    const { event } = entry;
+    const timeoutMs = Math.min(redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs), maxTimerMs);
+    const giveUp = (): void => this.remove(event);
+    if (!isSharedGroup || event.message.pullRedelivery === undefined) {
+      this.giveUpAfter(entry, timeoutMs, giveUp);
+      return;
+    }
+    const leadMs = Math.min(ackWaitMs, timeoutMs) / 2;
+    entry.cancelTimeout = clock.after(timeoutMs - leadMs, () => {
+      this.giveUpAfter(entry, leadMs, giveUp);
+      if (this.isBlocking(event)) event.message.pullRedelivery?.();
+    });
   }
 
   /**
@@ -218,6 +246,8 @@ interface LanesSetup extends LaneReaderSetup {
   readonly isInTime: (event: TrackedEvent) => boolean;
   /** Queues an event for a slot, after a delay. */
   readonly begin: (event: TrackedEvent, afterMs: number) => void;
+  /** Takes an event out of the queue for a slot. */
+  readonly withdraw: (event: TrackedEvent) => void;
   /** Drops an event that has waited past its ack wait and was not sent again. */
   readonly expire: (event: TrackedEvent) => void;
 }

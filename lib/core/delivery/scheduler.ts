@@ -75,6 +75,7 @@ export class Scheduler implements LimitUser, Backlog {
       isSharedGroup: policy.isShared,
       isInTime: (event) => policy.mayStart(event, setup.clock.nowMs()),
       begin: (event, afterMs) => this.enqueue(event, afterMs),
+      withdraw: (event) => this.withdraw(new Set([event])),
       expire: (event) => this.expire(event),
     });
   }

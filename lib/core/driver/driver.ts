@@ -331,6 +331,11 @@ export interface DriverMessage {
   restartAckWait?(): boolean;
   /** Stops counting the unacked event towards `maxInFlight`. Omitted for STAN, where the server counts. */
   releaseCredit?(): void;
+  /**
+   * Requests one event beyond `maxInFlight`, so that a full window does not keep this event's redelivery out. The server
+   * may send another event instead. Omitted for STAN, where a redelivery needs no room.
+   */
+  pullRedelivery?(): void;
   /** Naks the event so that another member gets it at once. Omitted for STAN. */
   release?(): boolean;
   /**

@@ -18,6 +18,8 @@ export interface MessageOrigin {
   /** Like `extend()`, but returns only whether it was sent. */
   sendInProgress(message: JetStreamMessage): boolean;
   releaseCredit(message: JetStreamMessage): void;
+  /** Requests one event beyond `maxInFlight`. */
+  pullExtra(): void;
   /** Holds a delivery and has it redelivered after `ms`; returns false if the subscription has ended. Never throws. */
   defer(message: PinnedMessage, ms: number): boolean;
   /** Whether this member is pinned, and the event may be pending on the server without being here. Never rejects. */
@@ -37,6 +39,8 @@ export class JetStreamMessage implements DriverMessage {
   isOpen = true;
   /** Whether it counts towards `maxInFlight`. */
   holdsCredit = true;
+  /** An in-progress ack would replace the delay of a nak with the ack wait, so none follows it. */
+  isNakked = false;
   /** The subscription's subject, or the event's own for a wildcard subscription. */
   subject: string;
   readonly sequence: number;
@@ -117,6 +121,10 @@ export class JetStreamMessage implements DriverMessage {
 
   releaseCredit(): void {
     this.origin.releaseCredit(this);
+  }
+
+  pullRedelivery(): void {
+    this.origin.pullExtra();
   }
 
   release(): boolean {

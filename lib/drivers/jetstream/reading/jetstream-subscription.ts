@@ -102,7 +102,8 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   private hadEvents: boolean | undefined;
   private readonly idleChecks: IdleChecks;
   private checking: Promise<void> | undefined;
-  private extending: Promise<boolean> | undefined;
+  /** The messages that were extended in this tick, and the confirmation that they share. */
+  private extending: { readonly messages: JetStreamMessage[]; readonly confirmed: Promise<boolean> } | undefined;
   private isDraining = false;
   /** Set once it requests no more events; resolves when its inbox is closed. */
   private stopping: Promise<void> | undefined;
@@ -215,9 +216,11 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   }
 
   /** Repeats one in-progress ack as a request after all others of this tick. Its reply confirms them all. */
-  private async confirmExtensions(reply: string): Promise<boolean> {
+  private async confirmExtensions(): Promise<boolean> {
     await Promise.resolve();
+    const reply = this.extending?.messages.find(({ isNakked }) => !isNakked)?.reply;
     this.extending = undefined;
+    if (reply === undefined) return false;
     try {
       await this.host.connection()?.request(reply, inProgressText, { timeout: this.request.ackWaitMs });
       return true;
@@ -381,6 +384,7 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
   respond(message: JetStreamMessage, text: Uint8Array): boolean {
     if (this.isDraining) return false;
     this.mayHaveDeferred ||= text !== ackText && text !== nakText;
+    message.isNakked ||= text !== ackText;
     const isSent = this.send(message.reply, text);
     this.requests.settled(message);
     return isSent;
@@ -388,13 +392,14 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   extend(message: JetStreamMessage): Promise<boolean> {
     if (!this.sendInProgress(message)) return Promise.resolve(false);
-    this.extending ??= this.confirmExtensions(message.reply);
-    return this.extending;
+    this.extending ??= { messages: [], confirmed: this.confirmExtensions() };
+    this.extending.messages.push(message);
+    return this.extending.confirmed;
   }
 
-  sendInProgress({ reply }: JetStreamMessage): boolean {
+  sendInProgress({ reply, isNakked }: JetStreamMessage): boolean {
     // It is never buffered: by the time it is sent, another member may have the event.
-    return !this.isDraining && this.host.isReady() && this.send(reply, inProgressText);
+    return !isNakked && !this.isDraining && this.host.isReady() && this.send(reply, inProgressText);
   }
 
   releaseCredit(message: JetStreamMessage): void {
@@ -403,6 +408,10 @@ export class JetStreamSubscription implements DriverSubscription, MessageOrigin 
 
   pull(): void {
     this.requests.pull();
+  }
+
+  pullExtra(): void {
+    this.requests.pullExtra();
   }
 
   resizeWindow(count: number): void {

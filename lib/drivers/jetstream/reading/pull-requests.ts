@@ -45,6 +45,7 @@ export const heartbeatMs = 3_000;
 const silenceMs = heartbeatMs * 2.5;
 const retryBackoff = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
 const minExpiresMs = 100;
+const extraPullExpiresMs = 500;
 /** Pull requests that still exceed the consumer's limits after this many corrections are reported as a problem. */
 const maxLimitRejections = 5;
 const maxImmediateLookups = 3;
@@ -309,6 +310,11 @@ export class PullRequests {
     if (this.cancelPause !== undefined) return;
     const batch = this.nextBatchSize();
     if (batch > 0) this.sendPull(batch, pullExpiresMs);
+  }
+
+  /** Requests one event whatever the credit. The request is brief, since it is meant for an event that is already due. */
+  pullExtra(): void {
+    if (this.cancelPause === undefined) this.sendPull(1, extraPullExpiresMs, { hasHeartbeats: false });
   }
 
   /** Pulls without `max_bytes`, for an event that exceeds a lowered `max_payload` or the consumer's limit. */

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
 import { decodeJson } from '../../../../lib/core/payload/codec.js';
-import { FinalFailure, LaterFailure, PipelineHarness } from '../../../support/pipeline-harness.js';
+import { FinalFailure, LaterFailure, makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
 import type { ArrivalOptions } from '../../../support/pipeline-harness.js';
 import { latch } from '../../../support/wait.js';
 
@@ -198,6 +198,26 @@ describe('a failing event', () => {
     expect(kept.started()).toEqual([1]);
   });
 
+  it.each([
+    ['once if events wait behind it', 'a', { queueGroup: 'orders' }, 1],
+    ['never if it is alone in its lane', 'b', { queueGroup: 'orders' }, 0],
+    ['never outside of a queue group', 'a', {}, 0],
+  ])('is pulled beyond the window before its lane gives up: %s', async (_, nextId, options, expected) => {
+    const harness = new Lanes(options);
+    let pulls = 0;
+    const pullRedelivery = () => void (pulls += 1);
+    harness.pipeline.accept(Object.assign(makeMessage(1, { data: '{"id":"a"}' }), { pullRedelivery }));
+    await harness.send(2, nextId);
+    await harness.run(1).fail(new Error('once'));
+    await harness.clock.advance(ackWaitMs);
+    expect(pulls).toBe(0);
+    await harness.clock.advance(ackWaitMs - 1);
+    expect(pulls).toBe(expected);
+    await harness.again(2, nextId);
+    await harness.clock.advance(1);
+    expect([pulls, harness.started()]).toEqual([expected, [1, 2]]);
+  });
+
   it('releases its lane after two ack waits without a redelivery', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
@@ -351,6 +371,15 @@ describe('the order of a lane', () => {
     expect(harness.started()).toEqual([5]);
     for (const sequence of [5, 3, 4, 6]) await harness.run(sequence).succeed();
     expect(harness.started()).toEqual([5, 3, 4, 6]);
+    expect(harness.left()).toEqual(nothing);
+  });
+
+  it('puts an earlier event that arrives late ahead of one that waits for a slot', async () => {
+    const harness = new Lanes({ concurrency: 1 });
+    await harness.send(1, 'b');
+    for (const sequence of [5, 6, 3]) await harness.send(sequence, 'a');
+    for (const sequence of [1, 3, 5, 6]) await harness.run(sequence).succeed();
+    expect(harness.started()).toEqual([1, 3, 5, 6]);
     expect(harness.left()).toEqual(nothing);
   });
 
