@@ -7,9 +7,12 @@
  * - `loss`: an event that a limit has dropped before that is reported as lost, and no other is, unless its ack was
  *   lost. `retention.ts` says when the count is only a lower bound.
  * - `order`: with `version` or `singleActive`, an event starts only when the earlier ones of its key are done. A lane alone
- *   promises that for the events that no other instance has received.
+ *   promises that for the events that no other instance has received. It does not wait for a deferred event across a pause,
+ *   nor beyond its time limit for an event that has expired in the lane or is queued behind other redeliveries.
  * - `limit`: no instance exceeds `concurrency`, its pool, a lane or the limits of `perKey`.
- * - `delay`: nothing starts before its delay or its step of `backoffMs` is over, or during a throttle or a pause.
+ * - `delay`: nothing starts before its delay or its step of `backoffMs` is over, or during a throttle or a pause. With
+ *   `version`, a run starts when it gets its slot. A pause, a shutdown or a kill ends a delay that is spent in the instance,
+ *   and after a kill the only instance may run the events that are due within one ack wait.
  * - `exclusive`: a run within its `timeoutMs` is not started elsewhere, unless its instance was out of contact for so long
  *   that a whole ack wait may have passed since its last in-progress ack.
  * - `once`: no event succeeds twice, unless an instance was killed or lost contact, a run without `timeoutMs`
@@ -56,6 +59,10 @@ it.each(['JetStream', 'STAN'])(
 );
 
 it.each([
+  ['JetStream', 195, 'a deferred event begins a throttle'],
+  ['JetStream', 439, 'a parked event is deferred while another instance has queued it'],
+  ['JetStream', 453, 'a released event returns to its lane'],
+  ['JetStream', 1622, 'the events behind a failing one fill the window'],
   ['JetStream', 2360, 'a manual ack follows a pause'],
   ['STAN', 3168, 'two instances stop at the same moment'],
   ['STAN', 4769, 'instances with one slot each wait for redeliveries that go to the others'],

@@ -256,11 +256,12 @@ class Day {
     });
     const instance = rules.addInstance(clientId, server);
     const controllers = [
-      listenerFor(subject, this.getOptions(), (work, context) => this.handle(instance, work, context)),
+      listenerFor(subject, this.getOptions(instance), (work, context) => this.handle(instance, work, context)),
     ];
     const settings = { strategy: server, logger: this.log, abortOnError: false };
     const app = await NestFactory.createMicroservice(moduleOf({ controllers }), settings);
     server.on('deadLettered', ({ sequence }) => rules.deadLettered(sequence));
+    server.on('parked', ({ sequence }) => rules.starts.leftSlot(instance, sequence));
     server.on('eventsLost', ({ from, to, count }) => {
       rules.record(`${clientId} reports ${count} lost events in ${from}-${to}`);
       rules.retention.report(instance, count);
@@ -276,10 +277,15 @@ class Day {
     rules.started(instance);
   }
 
-  private getOptions() {
+  private getOptions(instance: Instance) {
     const { maxInFlight, concurrency, hasLane, perKey, perSecond, backoffMs, connections } = this.plan;
     const { timeoutMs, singleActive, ackAfterMs, hasVersion = false } = this.plan;
     const key = (work: Work) => work.key;
+    // The transport reads the version when a delivered event has got its slot.
+    const version = (work: Work) => {
+      this.rules.starts.tookSlot(instance, work.id);
+      return work.version;
+    };
     return {
       ackWaitMs: getAckWaitOptionMs(this.plan, this.driver !== undefined),
       maxInFlight,
@@ -292,7 +298,7 @@ class Day {
       perKey: perKey && { key, ...perKey },
       rateLimit: perSecond && (this.driver === undefined ? 'partner' : { perSecond }),
       inbox: connections !== undefined && !hasVersion && { id: (work: Work) => String(work.id) },
-      version: hasVersion && { stream: 'work', key, version: (work: Work) => work.version },
+      version: hasVersion && { stream: 'work', key, version },
     };
   }
 

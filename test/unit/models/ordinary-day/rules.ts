@@ -27,6 +27,7 @@ export class Rules {
   readonly violations: Partial<Record<Rule, string>> = {};
   readonly timeline: string[] = [];
   readonly retention: Retention;
+  readonly starts: StartRules;
   /** An event's id is its sequence. */
   private readonly events = new Map<number, Event>();
   private readonly open = new Set<Event>();
@@ -47,7 +48,6 @@ export class Rules {
   private lastPunctualStartMs = -Infinity;
   private disturbedUntilMs = -Infinity;
   private readonly serverAckWaitMs: number;
-  private readonly starts: StartRules;
 
   constructor(
     private readonly plan: Plan,
@@ -56,7 +56,8 @@ export class Rules {
     this.serverAckWaitMs = getServerAckWaitMs(plan, isJetStream);
     this.retention = new Retention(plan, isJetStream, this.events);
     const isDropped = (event: Event) => this.retention.isDropped(event);
-    this.starts = new StartRules(plan, isJetStream, this.runs, isDropped, (rule, text) => this.violate(rule, text));
+    const violate = (rule: Rule, text: string) => this.violate(rule, text);
+    this.starts = new StartRules(plan, isJetStream, this.instances, this.runs, isDropped, violate);
   }
 
   record(text: string): void {
@@ -158,6 +159,7 @@ export class Rules {
     this.record(`${instance.name} receives ${id}`);
     const event = this.events.get(id)!;
     Object.assign(event, { holder: instance, deliveredAtMs: Date.now() });
+    this.starts.delivered(instance, event);
     event.deliveries.push({ instance, isDuringPause: Date.now() < this.pauseEndMs });
     // STAN counts the ack wait of an event that it resends to a resumed durable from the end of the previous one.
     const isResent = event.receivers.size > 0 && Math.abs(Date.now() - this.pauseEndMs) < slackMs;

@@ -1,20 +1,37 @@
-import { ackWaitMs } from './plan.js';
+import { ackWaitMs, getServerAckWaitMs } from './plan.js';
 import type { Plan } from './plan.js';
 import type { Event, Instance, Period, Rule, Run } from './records.js';
 
+/** How long a lane waits for an expired event once another of its events has arrived. */
+const overtakenMs = 500;
+
+/** A longer delay is never spent in the instance on JetStream. */
+const maxHeldMs = ackWaitMs * 0.75;
+
 /** The rules that forbid a run to start: `order`, `limit`, `delay` and `exclusive`. */
 export class StartRules {
-  private readonly delays = new Map<Event, { readonly instance: Instance; readonly untilMs: number }>();
+  private readonly delays = new Map<Event, Period & { readonly instance: Instance }>();
+  /** When each event was delivered since its last run. */
+  private readonly arrivalsMs = new Map<Event, number[]>();
+  private readonly lastArrivalsMs = new Map<Event, number>();
+  private readonly redeliveries: { readonly instance: Instance; readonly atMs: number }[] = [];
+  /** The events that their lane has stopped waiting for. */
+  private readonly givenUp = new Set<Event>();
+  /** The events that an instance has received while it was finishing its runs for a pause. */
+  private readonly receivedInPause = new Set<Event>();
+  /** By instance and event: since when a run with `version` has had its slot without calling the handler. */
+  private readonly slotsMs = new Map<string, number>();
   /** By instance, and with `perKey` by key. */
   private readonly throttles = new Map<string, Period[]>();
   private readonly lastStartsMs = new Map<string, number>();
-  private pause: Period | undefined;
+  private readonly pauses: (Period & { readonly runs: readonly Run[] })[] = [];
   /** A run that has its slot may still read its retry record before the handler is called. */
   private readonly graceMs: number;
 
   constructor(
     private readonly plan: Plan,
     private readonly isJetStream: boolean,
+    private readonly instances: readonly Instance[],
     private readonly runs: ReadonlySet<Run>,
     private readonly isDropped: (event: Event) => boolean,
     private readonly violate: (rule: Rule, text: string) => void,
@@ -28,6 +45,31 @@ export class StartRules {
     this.checkLimits(run);
     this.checkDelays(run);
     this.checkExclusive(run);
+    this.arrivalsMs.delete(run.event);
+    this.leftSlot(run.instance, run.event.id);
+  }
+
+  delivered(instance: Instance, event: Event): void {
+    const nowMs = Date.now();
+    this.arrivalsMs.set(event, [...(this.arrivalsMs.get(event) ?? []), nowMs]);
+    if (this.lastArrivalsMs.has(event)) this.redeliveries.push({ instance, atMs: nowMs });
+    this.lastArrivalsMs.set(event, nowMs);
+    if (this.pause?.runs.some((run) => run.instance === instance && this.runs.has(run)) === true)
+      this.receivedInPause.add(event);
+    // After a crash, the only instance recovers the unacked events, and with them those due within one ack wait.
+    const delay = this.delays.get(event);
+    if (!this.isJetStream || delay?.instance.state !== 'killed' || delay.untilMs - nowMs > ackWaitMs) return;
+    if (this.instances.every((other) => other === instance || other.state === 'killed' || other.state === 'stopped'))
+      this.delays.delete(event);
+  }
+
+  /** A delivered event with `version` begins its run, and may have to wait for its predecessor. */
+  tookSlot(instance: Instance, id: number): void {
+    this.slotsMs.set(`${instance.name} ${id}`, Date.now());
+  }
+
+  leftSlot(instance: Instance, id: number): void {
+    this.slotsMs.delete(`${instance.name} ${id}`);
   }
 
   failed(run: Run, delayMs: number, throttles: boolean): void {
@@ -39,11 +81,15 @@ export class StartRules {
   }
 
   delay(instance: Instance, event: Event, delayMs: number): void {
-    this.delays.set(event, { instance, untilMs: Date.now() + delayMs });
+    this.delays.set(event, { instance, fromMs: Date.now(), untilMs: Date.now() + delayMs });
   }
 
   paused(forMs: number): void {
-    this.pause = { fromMs: Date.now(), untilMs: Date.now() + forMs };
+    this.pauses.push({ fromMs: Date.now(), untilMs: Date.now() + forMs, runs: [...this.runs] });
+  }
+
+  private get pause() {
+    return this.pauses.at(-1);
   }
 
   private checkOrder({ instance, event }: Run): void {
@@ -51,19 +97,55 @@ export class StartRules {
     const isPromised = (earlier: Event): boolean => {
       if (hasVersion === true) return true;
       if (!hasLane || earlier.isDisturbed === true || this.isDropped(earlier)) return false;
+      if (singleActive === true) return true;
       // A lane cannot wait for an event that another instance has received, or that a pause has handed to one.
-      if (singleActive !== true && this.mayHaveMoved(earlier)) return false;
-      return singleActive === true || (earlier.receivers.size === 1 && earlier.receivers.has(instance));
+      if (earlier.receivers.size !== 1 || !earlier.receivers.has(instance) || this.mayHaveMoved(earlier)) return false;
+      if (this.isPausedInDelay(earlier) || this.isOverdue(earlier) || this.isCrowdedOut(earlier))
+        this.givenUp.add(earlier);
+      return !this.givenUp.has(earlier);
     };
     const overtaken = event.key.events.find((other) => other.id < event.id && !other.isDone && isPromised(other));
     if (overtaken !== undefined)
       this.violate('order', `${instance.name} starts ${event.id} before ${overtaken.id} is done`);
   }
 
-  private mayHaveMoved({ emittedAtMs }: Event): boolean {
+  private mayHaveMoved(event: Event): boolean {
     const { instances, episodes } = this.plan;
     const hasPeers = instances > 1 || episodes.some(({ type }) => type === 'scale' || type === 'deploy');
-    return hasPeers && emittedAtMs < (this.pause?.untilMs ?? -Infinity);
+    return hasPeers && (event.emittedAtMs < (this.pause?.untilMs ?? -Infinity) || this.receivedInPause.has(event));
+  }
+
+  /** A pause empties the lanes, and ends the delays that are spent in the instance. */
+  private isPausedInDelay(event: Event): boolean {
+    const delay = this.delays.get(event);
+    if (delay === undefined || delay.untilMs === delay.fromMs) return false;
+    return this.pauses.some(({ fromMs, untilMs }) => fromMs < delay.untilMs && untilMs > delay.fromMs);
+  }
+
+  /** Whether the event's ack wait has run out in its lane, and the lane's time for its redelivery is over. */
+  private isOverdue(event: Event): boolean {
+    if (this.isJetStream && this.plan.timeoutMs !== undefined) return false;
+    const nowMs = Date.now();
+    const arrivedAtMs = this.arrivalsMs.get(event)?.findLast((atMs) => atMs < nowMs - this.graceMs);
+    if (arrivedAtMs === undefined) return false;
+    const serverAckWaitMs = getServerAckWaitMs(this.plan, this.isJetStream);
+    const deadlineMs = arrivedAtMs + serverAckWaitMs;
+    const isOvertaken = event.key.events.some(
+      (other) => other !== event && (this.lastArrivalsMs.get(other) ?? -Infinity) > deadlineMs - overtakenMs,
+    );
+    return nowMs >= deadlineMs + (isOvertaken ? overtakenMs : serverAckWaitMs);
+  }
+
+  /** Whether the lane's time for a failed event is over, and its last pull has brought another redelivery. */
+  private isCrowdedOut(event: Event): boolean {
+    const delay = this.delays.get(event);
+    if (!this.isJetStream || delay === undefined) return false;
+    const limitMs = delay.untilMs + ackWaitMs * 2;
+    if (Date.now() < limitMs || (this.arrivalsMs.get(event)?.[0] ?? Infinity) < limitMs) return false;
+    const pulledAtMs = limitMs - ackWaitMs / 2;
+    return this.redeliveries.some(
+      ({ instance, atMs }) => instance === delay.instance && atMs >= pulledAtMs && atMs <= pulledAtMs + this.graceMs,
+    );
   }
 
   private checkLimits(run: Run): void {
@@ -89,7 +171,8 @@ export class StartRules {
   private checkDelays(run: Run): void {
     const { instance, event, startMs } = run;
     const text = `${instance.name} starts ${event.id}`;
-    const isDuring = ({ fromMs, untilMs }: Period) => startMs > fromMs + this.graceMs && startMs < untilMs;
+    const slotAtMs = this.slotsMs.get(`${instance.name} ${event.id}`) ?? startMs;
+    const isDuring = ({ fromMs, untilMs }: Period) => slotAtMs > fromMs + this.graceMs && startMs < untilMs;
     // The run may have begun earlier, and waited for a lock or for its retry record.
     const mayBeLate = event.isDisturbed === true || (this.plan.connections !== undefined && event.receivers.size > 1);
     if (!mayBeLate && this.pause !== undefined && isDuring(this.pause)) this.violate('delay', `${text} during a pause`);
@@ -98,6 +181,8 @@ export class StartRules {
 
     const delay = this.delays.get(event);
     if (delay === undefined || startMs >= delay.untilMs || mayBeLate || event.mayRepeat === true) return;
+    const isHeld = this.plan.backoffMs === undefined && delay.untilMs - delay.fromMs <= maxHeldMs;
+    if (isHeld && (delay.instance.state !== 'up' || this.isPausedInDelay(event))) return;
     const isKnownHere = delay.instance === instance;
     const isKnownToServer = this.isJetStream && this.plan.singleActive !== true;
     if (isKnownHere || isKnownToServer) this.violate('delay', `${text} ${delay.untilMs - startMs} ms before it is due`);
