@@ -33,7 +33,8 @@ run('node', join(root, 'scripts', 'check-package.mjs'));
 run('node', join(root, 'scripts', 'api-check.mjs'), '--write', version);
 run('git', 'add', join('test', 'released', version));
 run('git', 'commit', '-am', `Release ${version}`);
-run('git', 'tag', `v${version}`);
+// `git push --follow-tags` pushes only annotated tags.
+run('git', 'tag', '--annotate', '--message', `Release ${version}`, `v${version}`);
 console.log(`v${version} is committed and tagged. Now: git push --follow-tags && npm publish`);
 
 function edit(file, change) {
