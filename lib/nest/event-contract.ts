@@ -2,7 +2,7 @@ import type { InboxOptions, VersionOptions } from '../core/options/exactly-once.
 import type { StanPublishContract } from '../core/options/publish.js';
 import { assertObjectIfSet } from '../core/options/read-options.js';
 import type { StanClientOptions } from '../core/options/server-and-client.js';
-import type { StanSubscriptionOptions } from '../core/options/subscription.js';
+import type { LaneOf, StanSubscriptionOptions } from '../core/options/subscription.js';
 import { ContractRules } from '../core/payload/contract-rules.js';
 import type { ContractOptions } from '../core/payload/contract-rules.js';
 import type { InputOf, OutputOf, PayloadSchema, VersionedPayload } from '../core/payload/schemas.js';
@@ -109,6 +109,11 @@ export class EventContract<
   }
 
   /** @internal */
+  recheck(subject: string, decoded: unknown): unknown {
+    return this.rules.recheck(subject, decoded);
+  }
+
+  /** @internal */
   get definition(): ContractRules {
     return this.rules;
   }
@@ -128,20 +133,33 @@ export interface ContractHandlerOptions<Data, KeyData = never, VersionData = nev
   /** See `StanSubscriptionOptions.version`. */
   readonly version?:
     | (Omit<VersionOptions, 'key' | 'version'> & {
-        readonly key: OptionFunction<KeyData, string | number | bigint>;
-        readonly version: OptionFunction<VersionData, number>;
+        readonly key: CastingFunction<KeyData, string | number | bigint>;
+        readonly version: CastingFunction<VersionData, number>;
       })
     | false;
   /** See `StanSubscriptionOptions.inbox`. */
   readonly inbox?:
     | (Omit<InboxOptions, 'id'> & {
-        readonly id: 'header' | 'delivery' | OptionFunction<IdData, string | number | bigint>;
+        readonly id: 'header' | 'delivery' | CastingFunction<IdData, string | number | bigint>;
       })
     | false;
 }
 
 /** The parameter of a method is bivariant, so this also accepts the `(data: never) => …` of `StanSubscriptionOptions`. */
 type OptionFunction<Data, Result> = { call(data: Data): Result }['call'];
+
+/**
+ * An {@link OptionFunction} that may also cast its parameter to any type, as it could cast `never`. `Cast` has no values, but
+ * unlike `never` it stays in the union. It would hide an index signature, so arrays and records do without it.
+ */
+type CastingFunction<Data, Result> = {
+  call<Cast extends never>(
+    data: Data | (string extends keyof Data ? never : number extends keyof Data ? never : Opaque<Cast>),
+  ): Result;
+}['call'];
+
+/** While it infers `Data`, TypeScript replaces `Cast` with `any`, which would absorb the union. */
+type Opaque<Cast> = [Cast] extends [never] ? Cast : never;
 
 /**
  * A subject with wildcards.
@@ -248,7 +266,9 @@ export class DeclaredEvents<TEvents extends Record<keyof TEvents, unknown>> {
     IdData = PayloadFitting<TEvents, Subject>,
   >(
     subject: Subject,
-    options: ContractHandlerOptions<LaneData, KeyData, VersionData, IdData> = {},
+    options: Omit<ContractHandlerOptions<LaneData, KeyData, VersionData, IdData>, 'lane'> & {
+      readonly lane?: CastingFunction<LaneData, ReturnType<LaneOf>> | false;
+    } = {},
     transport: symbol = STAN_TRANSPORT,
   ): EventHandlerDecorator<PayloadFitting<TEvents, Subject>> => StanEventPattern(subject, options, transport);
 }

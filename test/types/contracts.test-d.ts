@@ -145,6 +145,16 @@ shop.EventPattern('ticket:created', {
   version: { stream: 'ticket', key: (t: OrderDe) => t.plz, version: (t: { readonly n: number }) => t.n },
   inbox: false,
 });
+// They may cast their parameter to any type, as with @StanEventPattern.
+shop.EventPattern('ticket:created', {
+  version: { stream: 'ticket', key: (t) => (t as OrderDe).plz, version: (t) => (t as { readonly id: number }).id },
+});
+declareEvents<{ a: Ticket }>().EventPattern('a', {
+  inbox: { id: (t) => t as string },
+  lane: (t) => (t as OrderDe).plz,
+});
+declareEvents<{ a: string[] }>().EventPattern('a', { lane: ([first]) => first });
+declareEvents<{ a: Record<string, string> }>().EventPattern('a', { lane: (t) => t['id'] });
 // A contract's options and those of @StanEventPattern are interchangeable, also in a decorator that wraps it.
 const declared = declareEvents<{ a: Ticket }>();
 const byId = { inbox: { id: (t: Ticket) => t.id }, lane: (t: Ticket) => t.id };

@@ -81,8 +81,8 @@ export interface StanPublishContract<TEvents extends Record<string, any> = any> 
    */
   toWire(subject: string, data: unknown, onPending?: (wire: unknown) => void): unknown;
   /**
-   * Validates decoded data as a handler does.
+   * Validates the JSON of a valid payload as a handler does, unless the schema is asynchronous.
    * @internal
    */
-  read?(subject: string, data: unknown): Promise<unknown>;
+  recheck?(subject: string, decoded: unknown): unknown;
 }

@@ -29,8 +29,7 @@ const schemaExpected: Readonly<Record<Owner, string>> = {
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function toChecker(schema: PayloadSchema | undefined, option: string, owner: Owner): PayloadChecker {
-  if (isStandardSchema(schema))
-    return isZodSchema(schema) ? (value) => checkZod(schema, value) : (value) => checkStandard(schema, value);
+  if (isStandardSchema(schema)) return isZodSchema(schema) ? zodChecker(schema) : standardChecker(schema);
   if (schema instanceof TypeOnlyPayload) return (value) => ({ value });
   if (isClass(schema)) return dtoChecker(schema, option, owner);
   throw new InvalidOptionError(option, schemaExpected[owner], schema, { owner });
@@ -48,22 +47,49 @@ export function isClass(value: unknown): value is PayloadClass {
   return typeof value === 'function' && Object.getOwnPropertyDescriptor(value, 'prototype')?.writable === false;
 }
 
-function checkStandard(schema: StandardSchema, value: unknown): CheckResult | Promise<CheckResult> {
-  const result = schema['~standard'].validate(value);
-  // In Jest a native promise is not an instance of the test realm's Promise.
-  return isPromise(result) ? Promise.resolve(result).then(toResult) : toResult(result);
+function standardChecker(schema: StandardSchema): PayloadChecker {
+  const checker: PayloadChecker = (value) => {
+    const result = schema['~standard'].validate(value);
+    // In Jest a native promise is not an instance of the test realm's Promise.
+    if (!isPromise(result)) return toResult(result);
+    checker.isAsync = true;
+    return Promise.resolve(result).then(toResult);
+  };
+  return checker;
 }
 
-/** zod's Standard Schema entry point tries synchronously first, and abandons a refinement's promise, whose rejection ends the process. */
-async function checkZod(schema: ZodSchema, value: unknown): Promise<CheckResult> {
-  const { data, error } = await schema.safeParseAsync(value);
-  return toResult(error === undefined ? { value: data } : { issues: error.issues });
+/**
+ * zod's Standard Schema entry point tries synchronously first, and abandons a refinement's promise, whose rejection ends the
+ * process. `safeParseAsync()` always returns a promise, so an appended transform shows whether the schema has awaited anything.
+ * zod 3 always does, and zod/mini has no `transform()`.
+ */
+function zodChecker(schema: ZodSchema): PayloadChecker {
+  let isInCall = false;
+  const observed = schema.transform?.((output) => {
+    if (!isInCall) checker.isAsync = true;
+    return output;
+  });
+  const parse = (value: unknown): ReturnType<ZodSchema['safeParseAsync']> => {
+    isInCall = true;
+    try {
+      return (observed === undefined || checker.isAsync === true ? schema : observed).safeParseAsync(value);
+    } finally {
+      isInCall = false;
+    }
+  };
+  const checker: PayloadChecker = async (value) => {
+    const { data, error } = await parse(value);
+    return toResult(error === undefined ? { value: data } : { issues: error.issues });
+  };
+  checker.isAsync = observed === undefined;
+  return checker;
 }
 
 interface ZodSchema {
   safeParseAsync(
     value: unknown,
   ): Promise<{ readonly data?: unknown; readonly error?: { readonly issues: readonly StandardIssue[] } }>;
+  transform?(map: (output: unknown) => unknown): ZodSchema;
 }
 
 function isZodSchema(schema: StandardSchema): schema is StandardSchema & ZodSchema {

@@ -89,6 +89,11 @@ export class ContractRules {
     return this.advance(received, rules, version, plain);
   }
 
+  /** Like {@link read}, for the JSON of data that has passed {@link toWire}. Skips an asynchronous schema. */
+  recheck(subject: string, decoded: unknown): unknown {
+    return this.getRules(subject).checkers.at(-1)?.isAsync === true ? undefined : this.read({ subject }, decoded);
+  }
+
   private advance(received: Received, rules: EventRules, version: number, data: unknown): unknown {
     return after(run(rules.checkers, version, data), (result) => {
       if ('cause' in result && received.sequence !== undefined && !isStackOverflow(result.cause))

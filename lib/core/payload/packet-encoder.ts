@@ -40,7 +40,7 @@ export class PacketEncoder {
   checkRoundTrip(rules: RequestRules, data: unknown): void {
     if (data === undefined || !this.roundTrip.takeSample(rules.subject)) return;
     const decode = (): unknown => JSON.parse(JSON.stringify(data));
-    void this.roundTrip.check(rules.subject, data, decode, (decoded) => rules.check(this.kind, decoded));
+    void this.roundTrip.check(rules.subject, data, decode, (decoded) => rules.recheck(this.kind, decoded));
   }
 
   private warnOfLosses(subject: string, data: unknown): void {

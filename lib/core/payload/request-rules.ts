@@ -32,6 +32,11 @@ export class RequestRules {
     if (result.issues === undefined) return result.value;
     throw new (part === 'request' ? InvalidRequestError : InvalidReplyError)(this.subject, result.issues);
   }
+
+  /** Like {@link check}, for the JSON of data that has passed it. Skips an asynchronous schema. */
+  async recheck(part: RequestPart, decoded: unknown): Promise<void> {
+    if (this.checkers[part].isAsync !== true) await this.check(part, decoded);
+  }
 }
 
 /**

@@ -151,7 +151,14 @@ export type CheckResult =
   { readonly value: unknown; readonly issues?: undefined } | { readonly issues: readonly PayloadIssue[] };
 
 /** Validates one payload. */
-export type PayloadChecker = (value: unknown) => CheckResult | Promise<CheckResult>;
+export interface PayloadChecker {
+  (value: unknown): CheckResult | Promise<CheckResult>;
+  /**
+   * True once a Standard Schema has validated asynchronously, or if that cannot be seen. Such a schema must not run on data
+   * that the app did not give it: zod leaves a rejection unhandled if two refinements fail.
+   */
+  isAsync?: boolean;
+}
 
 const maxIssues = 20;
 const maxTextLength = 300;

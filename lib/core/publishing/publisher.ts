@@ -170,9 +170,9 @@ export class Publisher {
   ): Encoded {
     const { roundTrip } = this;
     if (roundTrip?.takeSample(subject) !== true) return encoded;
-    const read = (decoded: unknown): unknown => this.setup.options.contract?.read?.(subject, decoded);
+    const recheck = (decoded: unknown): unknown => this.setup.options.contract?.recheck?.(subject, decoded);
     Promise.resolve<EncodedData>(encoded).then(
-      (json) => roundTrip.check(subject, data, () => decodeJson(Buffer.from(json)), read),
+      (json) => roundTrip.check(subject, data, () => decodeJson(Buffer.from(json)), recheck),
       () => undefined,
     );
     return encoded;

@@ -5,8 +5,10 @@ import { ClientStan, defineEvents, defineRequests, StanModule } from 'nestjs-sta
 import type { PayloadSchema, StanClientOptions } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import * as v from 'valibot';
-import { expect, it, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
+import * as mini from 'zod/mini';
+import { z as z3 } from 'zod/v3';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { createResponder } from '../../../support/requests.js';
 import { collectingLogger } from '../../../support/stan-app.js';
@@ -49,6 +51,7 @@ async function publish(schema: PayloadSchema, payloads: readonly unknown[], opti
 
 it.each([
   ['z.date()', withDate, dated],
+  ['a synchronous refinement', withDate.refine(() => true), dated],
   ['a synchronous schema', v.object({ at: v.date() }), dated],
   ['@IsDate() without @Type()', WithoutType, dated],
   ['a document whose JSON lacks a property', z.object({ at: z.number() }), { at: 1, toJSON: () => ({ _at: 1 }) }],
@@ -81,4 +84,40 @@ it.each(['request', 'reply'])('warns the sender of a %s whose JSON violates the 
   const { client, getWarnings } = await start({ requests }, [responder]);
   await expect(client.sendAsync('ask', dated)).rejects.toMatchObject({ issues: [{ path: 'at' }] });
   expect(await getWarnings()).toEqual([expect.stringMatching(new RegExp(`${part} for "ask".*\\(at: `))]);
+});
+
+type Refinement = (at: Date) => Promise<boolean>;
+
+// On the JSON both refinements would reject, and zod would leave one of the rejections unhandled.
+describe.each<[string, (check: Refinement) => PayloadSchema]>([
+  ['zod', (check) => z.object({ at: z.custom<Date>().refine(check).refine(check) })],
+  [
+    'zod, at the root',
+    (check) =>
+      z
+        .custom<typeof dated>()
+        .refine(({ at }) => check(at))
+        .refine(({ at }) => check(at)),
+  ],
+  ['zod/mini', (check) => mini.object({ at: mini.custom<Date>().check(mini.refine(check), mini.refine(check)) })],
+  ['zod 3', (check) => z3.object({ at: z3.custom<Date>().refine(check).refine(check) })],
+  ['valibot', (check) => v.objectAsync({ at: v.pipeAsync(v.any(), v.checkAsync(check), v.checkAsync(check)) })],
+])('an asynchronous schema (%s)', (_, createSchema) => {
+  const createRefinement = () => vi.fn<Refinement>(async (at) => Promise.resolve(at.getTime() === 0));
+
+  it('does not run on the JSON of an event', async () => {
+    const check = createRefinement();
+    expect(await publish(createSchema(check), [dated])).toEqual([]);
+    expect(check.mock.calls).toEqual([[dated.at], [dated.at]]);
+  });
+
+  it.each(['request', 'reply'])('does not run on the JSON of a %s in its sender', async (part) => {
+    const check = createRefinement();
+    const requests = defineRequests({ ask: { [part]: createSchema(check) } });
+    const responder = createResponder('ask', () => dated, part === 'reply' ? { contract: requests as never } : {});
+    const { client, getWarnings } = await start(part === 'request' ? { requests } : {}, [responder]);
+    await client.sendAsync('ask', dated);
+    expect(await getWarnings()).toEqual([]);
+    expect(check.mock.calls).toEqual([[dated.at], [dated.at]]);
+  });
 });
