@@ -120,3 +120,28 @@ it("a shutdown lets a request finish that the app has taken from 'checkContinue'
   expect(await reply).toBe('stored');
   await withDeadline(closing);
 });
+
+it("a shutdown ends a request that hangs once the HTTP server's own timeout has passed", async () => {
+  const requested = latch();
+  @Controller()
+  class Pages {
+    @Get()
+    report() {
+      requested.open();
+      return new Promise(() => undefined);
+    }
+  }
+  const app = await startApp(Pages);
+  const connected = once(app.getHttpServer(), 'connection');
+  app.getHttpServer().setTimeout(60_000);
+  const reply = fetch(await app.getUrl()).catch((error: unknown) => error);
+  const [socket] = await connected;
+  await requested.wait();
+
+  const closing = app.close();
+  await eventually(() => !app.getHttpServer().listening);
+  expect(socket).toMatchObject({ destroyed: false, timeout: 60_000 });
+  socket.setTimeout(1);
+  expect(await reply).toBeInstanceOf(Error);
+  await withDeadline(closing);
+});
