@@ -1,5 +1,4 @@
-// @module-tag slow
-// Gives each user the permissions of docs/reference/permissions.md, and fails if the server logs a violation.
+// Gives each user the permissions of the manual, so that a test can fail if the server logs a violation.
 import { Controller } from '@nestjs/common';
 import type { Type } from '@nestjs/common';
 import { once } from 'node:events';
@@ -9,51 +8,86 @@ import { join } from 'node:path';
 import { NonRetriableException, StanCron } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { jetstream } from 'nestjs-stan/jetstream';
-import { expect, it } from 'vitest';
-import { cleanUpAfterTest } from '../support/cleanup.js';
-import { listenerFor } from '../support/contract.js';
-import { startRealServer } from '../support/real-server.js';
-import type { ServerKind } from '../support/real-server.js';
-import { createResponder } from '../support/requests.js';
-import { runCommand, startCommand } from '../support/run-command.js';
-import { startServiceApp } from '../support/service-app.js';
-import { eventually, latch } from '../support/wait.js';
+import type { JetStreamOptions } from 'nestjs-stan/jetstream';
+import { expect } from 'vitest';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { listenerFor } from '../../support/contract.js';
+import { freePort } from '../../support/free-port.js';
+import { startRealServer } from '../../support/real-server.js';
+import type { ServerKind } from '../../support/real-server.js';
+import { createResponder } from '../../support/requests.js';
+import { runCommand, startCommand } from '../../support/run-command.js';
+import { startServiceApp } from '../../support/service-app.js';
+import { eventually, latch } from '../../support/wait.js';
 
-const page = readFileSync(new URL('../../docs/reference/permissions.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/reference/permissions.md', import.meta.url), 'utf8');
 
 /** The cells of each row of the table under a heading. */
-function readTable(heading: string): string[][] {
+export function readTable(heading: string): string[][] {
   const section = page.split(/^## /m).find((text) => text.startsWith(heading)) ?? '';
   const rows = section.split('\n').filter((line) => line.startsWith('|'));
   expect(rows.length, heading).toBeGreaterThan(2);
   return rows.slice(2).map((row) => row.split('|').slice(1, -1));
 }
 
-function toPermissions(rows: readonly string[][], inboxPrefix: string) {
+function toPermissions(rows: readonly string[][], inboxPrefix: string, api: string) {
   const placeholders = { '<events>': 'order.>', '<requests>': 'price.get', '_INBOX.>': `${inboxPrefix}.>` };
   const readColumn = (column: number) =>
     rows
       .flatMap((row) => [...row[column]!.matchAll(/`([^`]+)`/g)])
-      .map(([, subject = '']) => (Reflect.get(placeholders, subject) ?? subject).replace('<service>', 'shop'));
+      .map(([, subject = '']) => (Reflect.get(placeholders, subject) ?? subject).replace('<service>', 'shop'))
+      .map((subject: string) => subject.replace('$JS.API', () => api));
   return { publish: readColumn(1), subscribe: readColumn(2) };
 }
 
+function startServer(kind: ServerKind, config: string) {
+  const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-permissions-'));
+  cleanUpAfterTest(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, 'nats.conf'), config);
+  return startRealServer({ kind, args: ['-c', join(folder, 'nats.conf')] });
+}
+
+/** Starts a server with the domain `hub`, and returns its leaf node, which has this configuration. */
+async function startLeafNode(config: string) {
+  const address = `127.0.0.1:${await freePort()}`;
+  await startServer('jetstream', `jetstream { domain: hub }\nleafnodes { listen: "${address}" }`);
+  const remote = `leafnodes { remotes: [{ url: "nats://${address}" }] }`;
+  const leaf = await startServer('jetstream', `jetstream { domain: leaf }\n${remote}\n${config}`);
+  await eventually(async () =>
+    (await (await fetch(`${leaf.monitoringUrl}/leafz?subs=1`)).text()).includes('$JS.hub.API'),
+  );
+  return leaf;
+}
+
+/** Where the JetStream domain `hub` is: on the server that the users connect to, or behind that leaf node. */
+type DomainLocation = 'local' | 'remote';
+
 /** On JetStream each user has its own inbox prefix, so that no permission is covered by `_INBOX.>` by accident. */
-async function startSystem(kind: ServerKind, rowsByUser: Record<string, readonly string[][]>) {
+export async function startSystem(
+  kind: ServerKind,
+  rowsByUser: Record<string, readonly string[][]>,
+  location?: DomainLocation,
+) {
   const getPrefix = (user: string) => (kind === 'stan' ? '_INBOX' : `_${user}`);
   const users = Object.entries(rowsByUser).map(([user, rows]) => ({
     user,
     password: 'secret',
-    permissions: toPermissions(rows, getPrefix(user)),
+    permissions: toPermissions(rows, getPrefix(user), location === 'remote' ? '$JS.hub.API' : '$JS.API'),
   }));
-  const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-permissions-'));
-  cleanUpAfterTest(() => rmSync(folder, { recursive: true }));
-  const authorization = JSON.stringify({ users: [...users, { user: 'server', password: 'secret' }] });
-  const streaming = kind === 'stan' ? 'streaming { username: server, password: secret }' : '';
-  writeFileSync(join(folder, 'nats.conf'), `authorization: ${authorization}\n${streaming}`);
-  const server = await startRealServer({ kind, args: ['-c', join(folder, 'nats.conf')] });
+  const config = [
+    `authorization: ${JSON.stringify({ users: [...users, { user: 'server', password: 'secret' }] })}`,
+    kind === 'stan' ? 'streaming { username: server, password: secret }' : '',
+    location === 'local' ? 'jetstream { domain: hub }' : '',
+  ].join('\n');
+  const server = await (location === 'remote' ? startLeafNode(config) : startServer(kind, config));
   const { url, clusterId, monitoringUrl } = server;
-  const broker = { url, clusterId, ...(kind === 'jetstream' && { driver: jetstream() }) };
+  const domain = location && { domain: 'hub' };
+  const getBroker = (options?: JetStreamOptions) => ({
+    url,
+    clusterId,
+    ...(kind === 'jetstream' && { driver: jetstream({ ...domain, ...options }) }),
+  });
+  const broker = getBroker();
   const login = (user: string) => ({
     user,
     pass: 'secret',
@@ -67,12 +101,17 @@ async function startSystem(kind: ServerKind, rowsByUser: Record<string, readonly
       NATS_USER: user,
       NATS_PASSWORD: 'secret',
       ...(kind === 'jetstream' && { NATS_INBOX_PREFIX: getPrefix(user) }),
+      ...(domain && { NATS_JS_DOMAIN: domain.domain }),
     },
   });
   return {
+    server,
     cli,
-    startService: (controllers: Type[], answerRequests = false) =>
-      startServiceApp(broker, { controllers, options: { service: 'shop', answerRequests, connection: login('shop') } }),
+    startService: (controllers: Type[], answerRequests = false, options?: JetStreamOptions) =>
+      startServiceApp(getBroker(options), {
+        controllers,
+        options: { service: 'shop', answerRequests, connection: login('shop') },
+      }),
     openAdmin: (user: string) => {
       const admin = new StanAdmin({ servers: url, driver: broker.driver, connection: login(user) });
       cleanUpAfterTest(() => admin.close());
@@ -93,7 +132,7 @@ async function startSystem(kind: ServerKind, rowsByUser: Record<string, readonly
 type System = Awaited<ReturnType<typeof startSystem>>;
 
 /** Runs what both brokers have: an event, dead letters, a pause, and the commands for them. */
-async function runCommonFeatures(system: System, reader: string, operator: string) {
+export async function runCommonFeatures(system: System, reader: string, operator: string) {
   const { run } = system;
   const handled: string[] = [];
   const hanging = latch<number>();
@@ -145,21 +184,8 @@ async function runCommonFeatures(system: System, reader: string, operator: strin
   await service.close();
 }
 
-it('on JetStream, a service and the commands need no other permissions', async () => {
-  const commands = readTable('Permissions for commands');
-  const system = await startSystem('jetstream', {
-    shop: readTable('Permissions of every service'),
-    reader: commands.slice(0, 3),
-    operator: commands,
-  });
-  await runCommonFeatures(system, 'reader', 'operator');
-  await system.run('operator', 'forget shop --yes');
-  expect(system.listViolations()).toEqual([]);
-});
-
-it('on JetStream, the optional features and their commands need no other permissions', async () => {
-  const shop = [...readTable('Permissions of every service'), ...readTable('Permissions for features')];
-  const system = await startSystem('jetstream', { shop, operator: readTable('Permissions for commands') });
+/** Runs what only JetStream has, and requests. The user `operator` runs the commands. */
+export async function runOptionalFeatures(system: System) {
   const runs: string[] = [];
   @Controller()
   class Jobs {
@@ -213,24 +239,4 @@ it('on JetStream, the optional features and their commands need no other permiss
   expect(await exporter.ended).toBe(0);
   expect(service.server.problems()).toEqual([]);
   await service.close();
-  expect(system.listViolations()).toEqual([]);
-});
-
-it('doctor names a running service that may not report its health', async () => {
-  const system = await startSystem('jetstream', {
-    shop: readTable('Permissions of every service').filter((row) => !row.join().includes('.members')),
-    operator: readTable('Permissions for commands'),
-  });
-  const { server } = await system.startService([listenerFor('order.placed', {}, () => undefined)]);
-  const { findings } = await system.openAdmin('operator').overview();
-  expect(findings).toContainEqual(expect.objectContaining({ rule: 'health-unchecked', service: 'shop' }));
-  expect(server.problems()).toEqual([]);
-});
-
-it('on NATS Streaming, a service and the commands need no other permissions', async () => {
-  const system = await startSystem('stan', { shop: readTable('Permissions on NATS Streaming') });
-  await runCommonFeatures(system, 'shop', 'shop');
-  const { client } = await system.startService([createResponder('price.get', () => 45)], true);
-  expect(await client.sendAsync('price.get')).toBe(45);
-  expect(system.listViolations()).toEqual([]);
-});
+}
