@@ -28,6 +28,7 @@ const sets = {
   // It alone has the driver whose `timeoutMS` covers a whole transaction.
   'oldest-mongoose-8': { dependencies: { mongoose: '8.5.1' }, filter: onlyMongoose },
   'newest-mongoose-8': { dependencies: { mongoose: '8' }, filter: onlyMongoose },
+  'oldest-mongoose-9': { dependencies: { mongoose: '9.0.0' }, filter: onlyMongoose },
 };
 const tests = ['--project', 'stores', 'test/stores/habits.spec.ts', 'test/stores/mongoose.spec.ts'];
 

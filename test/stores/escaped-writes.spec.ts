@@ -16,7 +16,8 @@ import { startServiceApp } from '../support/service-app.js';
 import { eventually, latch } from '../support/wait.js';
 
 const postgres = usePostgres();
-const { adapters, hosts, queryOutside, createPool, createDataSource, createHost } = createLibraries(cleanUpAfterTest);
+const { adapters, hosts, queryOutside, createPool, createDataSource, createHost, injectedTransactions } =
+  createLibraries(cleanUpAfterTest);
 
 class OlderClient extends pg.Client {}
 Object.assign(OlderClient.prototype, { getTransactionStatus: undefined });
@@ -148,6 +149,7 @@ contract('a service', (t) => {
       async paid() {
         runs += 1;
         await host.tx.query(insert(`direct ${runs}`));
+        await injectedTransactions.get(host)!.query(insert(`injected ${runs}`));
         await host.withTransaction(() => host.tx.query(insert(`joined ${runs}`)));
         await host.withoutTransaction(() => host.tx.query(insert(`audit ${runs}`)));
         if (runs === 1) throw new Error('the first run fails');
@@ -156,7 +158,38 @@ contract('a service', (t) => {
     const sql = fromTransactionHost(host, fromTypeOrm(dataSource).query);
     await start(new PostgresEventStore(sql, { schema: postgres.schema() }), Payments, subject, 1);
     await eventually(async () => (await read()).includes('direct 2'));
-    await eventually(async () => expect(await read()).toEqual(['audit 1', 'audit 2', 'direct 2', 'joined 2']));
+    await eventually(async () =>
+      expect(await read()).toEqual(['audit 1', 'audit 2', 'direct 2', 'injected 2', 'joined 2']),
+    );
     expect(host.tx).toBe(dataSource.manager);
   });
+
+  it.each(['guard', 'interceptor'])(
+    'warns if a later %s writes through a host that nestjs-cls has emptied',
+    async (kind) => {
+      const [dataSource, subject, { insert, read }] = [
+        await createDataSource(postgres.url),
+        fresh('paid'),
+        await createTable(),
+      ];
+      const host = await createHost(dataSource);
+      const write = () => host.tx.query(insert(kind));
+      const mount =
+        kind === 'guard'
+          ? UseGuards(new ClsGuard({}), { canActivate: () => write().then(() => true) })
+          : UseInterceptors(new ClsInterceptor({}), {
+              intercept: (_context, next) => write().then(() => next.handle()),
+            });
+      @Controller()
+      class Payments {
+        @StanEventPattern(subject, { inbox })
+        @mount
+        paid() {}
+      }
+      const sql = fromTransactionHost(host, fromTypeOrm(dataSource).query);
+      const getWarnings = await start(new PostgresEventStore(sql, { schema: postgres.schema() }), Payments, subject, 1);
+      await eventually(async () => (await read()).length === 1);
+      await eventually(() => expect(getWarnings()).toEqual([expect.stringMatching(/Payments\.paid.*INSERT/)]));
+    },
+  );
 });

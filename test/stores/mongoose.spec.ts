@@ -10,10 +10,11 @@ import { latch } from '../support/wait.js';
 const failure = new Error('the handler fails');
 
 const writes = {
-  create: (Row) => Row.create({ name: 'a' }),
-  insertMany: (Row) => Row.insertMany([{ name: 'a' }, { name: 'b' }]),
-  bulkWrite: (Row) => Row.bulkWrite([{ insertOne: { document: { name: 'a' } } }]),
-  updateOne: (Row) => Row.updateOne({ name: 'a' }, { name: 'b' }, { upsert: true }).exec(),
+  create: (Row, options?: object) => Row.create([{ name: 'a' }], options),
+  insertMany: (Row, options?: object) => Row.insertMany([{ name: 'a' }, { name: 'b' }], options),
+  bulkWrite: (Row, options?: object) => Row.bulkWrite([{ insertOne: { document: { name: 'a' } } }], options),
+  updateOne: (Row, options?: object) =>
+    Row.updateOne({ name: 'a' }, { name: 'b' }, { upsert: true, ...options }).exec(),
 };
 
 describeWithMongo('a transaction on mongoose', () => {
@@ -58,6 +59,23 @@ describeWithMongo('a transaction on mongoose', () => {
       await expect(failing).rejects.toBe(failure);
       expect([outcomes, await Row.countDocuments()]).toEqual([['rejected', 'rejected'], 0]);
     });
+  });
+
+  it.for(Object.entries(writes))('rejects a late %s() that is given the session', async ([name, write], { skip }) => {
+    const isBroken = name === 'insertMany' && Number.parseInt(mongoose.version, 10) < 9;
+    skip(isBroken, 'this mongoose throws outside of the promise, which the table of tested versions says');
+    const { Row, store } = await open();
+    const ended = latch();
+    let late: Promise<unknown> | undefined;
+    const failing = store.transaction(async (session) => {
+      await write(Row, { session });
+      late = ended.promise.then(() => write(Row, { session }));
+      throw failure;
+    });
+    await expect(failing).rejects.toBe(failure);
+    ended.open();
+    await expect(late).rejects.toMatchObject({ name: expect.stringMatching(/^Mongo/) });
+    expect(await Row.countDocuments()).toBe(0);
   });
 
   it('fails as rolled back, without a rerun, if the work lets the rejection of such a write escape', async () => {

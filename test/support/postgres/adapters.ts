@@ -1,5 +1,5 @@
 import { MikroORM } from '@mikro-orm/postgresql';
-import { ClsPluginTransactional, TransactionHost } from '@nestjs-cls/transactional';
+import { ClsPluginTransactional, getTransactionToken, TransactionHost } from '@nestjs-cls/transactional';
 import type { TransactionalAdapter } from '@nestjs-cls/transactional';
 import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
 import { Global, Module } from '@nestjs/common';
@@ -43,16 +43,21 @@ export function createLibraries(onClose: (close: () => Promise<unknown>) => void
     onClose(() => dataSource.destroy());
     return dataSource;
   };
+  /** By host: what `@InjectTransaction()` injects. */
+  const injectedTransactions = new WeakMap<object, EntityManager>();
   /** The host that an app with nestjs-cls injects. */
   const startHost = async <Adapter>(plugin: ClsPluginTransactional): Promise<TransactionHost<Adapter>> => {
     const app = await NestFactory.createApplicationContext(ClsModule.forRoot({ plugins: [plugin] }), { logger: false });
     onClose(() => app.close());
-    return app.get(TransactionHost);
+    const host = app.get<TransactionHost<Adapter>>(TransactionHost);
+    if (plugin.exports.includes(getTransactionToken())) injectedTransactions.set(host, app.get(getTransactionToken()));
+    return host;
   };
   const createHost = (dataSource: DataSource): Promise<TransactionHost<TransactionalAdapterTypeOrm>> => {
     const provider = { provide: DataSource, useValue: dataSource };
     const plugin = new ClsPluginTransactional({
       imports: [{ module: DatabaseModule, providers: [provider], exports: [provider] }],
+      enableTransactionProxy: true,
       adapter: new TransactionalAdapterTypeOrm({
         dataSourceToken: DataSource,
         defaultTxOptions: { isolationLevel: 'READ COMMITTED' },
@@ -146,7 +151,16 @@ export function createLibraries(onClose: (close: () => Promise<unknown>) => void
       return fromTransactionHost(await createHost(dataSource), query, { pool });
     },
   };
-  return { adapters, hosts, queryOutside, createPool, createDataSource, createHost, createDrizzleHost };
+  return {
+    adapters,
+    hosts,
+    queryOutside,
+    createPool,
+    createDataSource,
+    createHost,
+    createDrizzleHost,
+    injectedTransactions,
+  };
 }
 
 type DrizzleHostAdapter = TransactionalAdapter<NodePgDatabase, unknown, object>;
