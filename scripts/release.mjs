@@ -1,5 +1,5 @@
 // `node scripts/release.mjs 1.2.3` names the "Unreleased" sections of the changelog and the upgrade notes, sets the version
-// of the package and of the sample's image, checks that the package can be packed, records its API, commits and tags.
+// of the package and of the sample's image, records its API, checks that it can be packed, commits and tags.
 // Publishing is a separate step: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -28,9 +28,10 @@ edit('docs/reference/upgrading.md', (text) =>
 for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]').split('\n'))
   edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');
-run('npm', 'run', 'build:package');
-run('node', join(root, 'scripts', 'check-package.mjs'));
+run('npm', 'run', 'build');
+// Before packing, which bundles dist/: the gate compares the record with the unbundled declarations.
 run('node', join(root, 'scripts', 'api-check.mjs'), '--write', version);
+run('node', join(root, 'scripts', 'check-package.mjs'));
 run('git', 'add', join('test', 'released', version));
 run('git', 'commit', '-am', `Release ${version}`);
 // `git push --follow-tags` pushes only annotated tags.
