@@ -56,6 +56,18 @@ it('briefly deferred events free their slots, and wait on the server once 16 win
   expect(harness.eventsOf('handlerError').at(-1)).toMatchObject({ deliveries: 1, next: 'redelivery' });
 });
 
+it.each([{ maxInFlight: 1 }, { queueGroup: false }])(
+  'a briefly deferred event keeps its slot with %o',
+  async (options) => {
+    const harness = new JetStreamHarness({ ...group, maxInFlight: 2, ...options });
+    const freed: number[] = [];
+    await arriveAll(harness, 1, (sequence) => ({ releaseCredit: () => freed.push(sequence) }));
+    await harness.lastRun().fail(new LaterFailure(1_000));
+    await harness.clock.advance(1_000);
+    expect([started(harness), freed]).toEqual([[1, 1], []]);
+  },
+);
+
 it('a failure after the abort of a run does not count, and naks the event', async () => {
   const harness = new JetStreamHarness({ ...group, maxDeliveries: 1, deadLetter: { subject: 'dead' } });
   const naks: number[] = [];

@@ -33,6 +33,17 @@ describe('the events that a key sends back', () => {
   ])('return %s', async (_title, setup, expected) => {
     expect(await schedule(setup)).toBe(expected);
   });
+
+  it('keep its schedule active until the last one is due', async () => {
+    const clock = new FakeClock();
+    const returns = new ReturnSchedule({ clock, perSecond: undefined, ackWaitMs: 30_000 });
+    expect(returns.isActive).toBe(false);
+    returns.next({ waitingCount: 0, throttledMs: 5_000, activeKeys: 1 });
+    await clock.advance(4_999);
+    expect(returns.isActive).toBe(true);
+    await clock.advance(1);
+    expect(returns.isActive).toBe(false);
+  });
 });
 
 describe('a handler with perKey', () => {
@@ -83,5 +94,19 @@ describe('a handler with perKey', () => {
     expect(harness.runs).toHaveLength(3);
     await harness.clock.advance(1);
     expect(harness.runs).toHaveLength(4);
+  });
+
+  it.each([
+    ['overflows after a redelivered event that never failed has succeeded', { redeliveryCount: 1 }, true],
+    ['does not overflow after a new event has succeeded', {}, false],
+    ['does not overflow after a redelivered event has failed', { redeliveryCount: 1, fails: true }, false],
+    ['does not overflow after an event with a retry record has succeeded', { redeliveryCount: 1, stored: {} }, false],
+  ])('%s', async (_title, { redeliveryCount, fails, stored }, isOverflowing) => {
+    const { harness } = createHandler({});
+    await harness.arrive(1, { data: '"a"', redeliveryCount });
+    const run = harness.lastRun();
+    run.delivery.event.setStored(stored);
+    await (fails ? run.fail(new Error('no')) : run.succeed());
+    expect(harness.pipeline.isOverflowing()).toBe(isOverflowing);
   });
 });

@@ -90,8 +90,9 @@ describe('an outage', () => {
   it('is over if nothing has failed for two ack waits', () => {
     const { detector, fail, clock } = setUp();
     for (let count = 0; count < 10; count += 1) fail(count);
+    clock.nowMs += 1_999;
     expect(detector.isOutage()).toBe(true);
-    clock.nowMs += 2_000;
+    clock.nowMs += 1;
     expect(detector.isOutage()).toBe(false);
   });
 

@@ -64,3 +64,12 @@ it('deliveries during which the event has waited here are no sign of a crash', a
   await harness.lastRun().succeed();
   expect([harness.lastRun().sequence, harness.suspects]).toEqual([2, []]);
 });
+
+it('at most maxInFlight events are reported', async () => {
+  const harness = createHarness({ maxInFlight: 2 });
+  for (const sequence of [1, 2, 3]) {
+    await harness.arrive(sequence, { redeliveryCount: 9 });
+    await harness.lastRun().succeed();
+  }
+  expect(harness.suspects).toEqual([1, 2]);
+});

@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 
 import { UnfinishedHandlerError } from '../../../../lib/core/errors/delivery.js';
 import { settled } from '../../../support/fake-clock.js';
@@ -107,4 +107,24 @@ describe('after a request of an operator', () => {
     await harness.lastRun().succeed();
     expect([message.acks, harness.pipeline.runningCount()]).toEqual([0, 0]);
   });
+});
+
+it.each([
+  ['called if a failed event is left for redelivery', {}, 1],
+  ['not called if the event is retried in the process', { retry: { delayMs: 100 } }, 0],
+  ['not called if the event becomes a dead letter', { maxDeliveries: 1, deadLetter: { subject: 'dead' } }, 0],
+])('onFailureLeft is %s', async (_title, options, count) => {
+  const onFailureLeft = vi.fn();
+  const harness = new PipelineHarness({ ackWaitMs, ...options }, undefined, { onFailureLeft });
+  await harness.arrive(1);
+  await harness.lastRun().fail(new Error('no'));
+  expect(onFailureLeft).toHaveBeenCalledTimes(count);
+});
+
+it('only events that wait for their retry count as delayed', async () => {
+  const harness = new PipelineHarness({ ackWaitMs, retry: { delayMs: 100 } });
+  for (const sequence of [1, 2, 3]) await harness.arrive(sequence);
+  expect(harness.pipeline.delayedCount()).toBe(0);
+  await harness.lastRun().fail(new Error('no'));
+  expect(harness.pipeline.delayedCount()).toBe(1);
 });

@@ -25,6 +25,28 @@ describe('StallDetector', () => {
       { sequence: 2, state: 'failing', forMs: 500, isStalled: false, error: 'Error: no database' },
     ]);
   });
+
+  it.each([
+    [{ deadLetter: { subject: 'dead' } }, true, 'skip 1'],
+    [{}, false, undefined],
+  ])(
+    'offers to dead-letter a failing event only with a dead-letter subject: %o',
+    async (options, canDeadLetter, command) => {
+      const deadLetterRequests = {
+        find: () => undefined,
+        formatCommand: (_service, { sequence }) => `skip ${sequence}`,
+      };
+      const harness = new PipelineHarness({ ackWaitMs: 1_000, ...options }, undefined, { deadLetterRequests } as never);
+      for (let redeliveryCount = 0; redeliveryCount < 3; redeliveryCount += 1) {
+        await harness.arrive(1, { redeliveryCount });
+        await harness.lastRun().fail(new Error('no database'));
+        await harness.clock.advance(1_000);
+      }
+      const { stalls } = harness.pipeline;
+      expect(stalls.listFailingEvents(Infinity)).toMatchObject([{ sequence: 1, canDeadLetter }]);
+      expect(stalls.findStalls(Infinity)).toMatchObject([{ kind: 'failing', command }]);
+    },
+  );
 });
 
 describe('in the ack mode manual, while other events are acked', () => {
@@ -62,5 +84,14 @@ describe('in the ack mode manual, while other events are acked', () => {
       expect(harness.pipeline.stalls.findStalls(Infinity)).toEqual([]);
       harness.lastRun().delivery.ack();
     }
+  });
+
+  it('an event that fails after its returns without an ack is no longer unacked', async () => {
+    const harness = new PipelineHarness({ ackMode: 'manual', ackWaitMs });
+    await forgetAck(harness, 3);
+    await harness.arrive(1, { redeliveryCount: 3 });
+    await harness.lastRun().fail(new Error('no'));
+    expect(harness.lastRun().delivery.event).toMatchObject({ state: 'awaitingRedelivery', unackedSinceMs: undefined });
+    expect(harness.pipeline.stalls.findStalls(Infinity)).toEqual([]);
   });
 });

@@ -50,4 +50,13 @@ describe('the limiter of perSecond', () => {
     time.nowMs -= 3_600_000;
     expect((await run(1_000))[0]).toBeGreaterThanOrEqual(before + 10);
   });
+
+  it('does not mistake an interval of 50 seconds for a clock that was set back', async () => {
+    const claims: string[] = [];
+    const stream = { claim: async (id: string) => claims.push(id) === claims.indexOf(id) + 1 };
+    const limiter = new IntervalLimiter(stream, { epochMs: () => 1e12 }, 0.02, ['due']);
+    await limiter.consume();
+    await expect(limiter.consume()).rejects.toEqual({ msBeforeNext: 50_000 });
+    expect(claims).toHaveLength(2);
+  });
 });

@@ -60,6 +60,19 @@ describe('a handler with rateLimit', () => {
     expect(problems.list().map(describeProblem)).toEqual([expect.stringContaining('Redis is down')]);
   });
 
+  it.each([
+    ['a string', 'Redis is down'],
+    ['an error whose properties are objects', Object.assign(new Error('Redis is down'), { command: { name: 'eval' } })],
+  ])('reports the failure of a limiter that rejects with %s', async (_title, rejection: unknown) => {
+    const { handler, limiter, problems } = createLimitedHandler();
+    limiter.fault = async () => {
+      throw rejection;
+    };
+    await handler.arrive(1);
+    await handler.clock.advance(35_000);
+    expect(problems.list().map(describeProblem)).toEqual([expect.stringContaining('Redis is down')]);
+  });
+
   const allow = (points: number) => new RateLimiterMemory({ points, duration: 3_600 });
 
   it.each([

@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { ConnectionLimit } from '../../../../lib/core/limits/connection-limit.js';
+import { Throttle } from '../../../../lib/core/limits/throttle.js';
+import { FakeClock } from '../../../support/fake-clock.js';
 import { LaterFailure, makeMessage, JetStreamHarness } from '../../../support/pipeline-harness.js';
 
 const group = { queueGroup: 'sms', durableName: 'sms', ackWaitMs: 30_000 };
@@ -132,4 +134,16 @@ describe('a deferral with throttle', () => {
     await harness.clock.advance(1);
     expect(started(harness)).toEqual([1, 3, 2]);
   });
+});
+
+it('a throttle stops its timer when its user gets a run earlier, because another has ended', async () => {
+  const clock = new FakeClock();
+  let runningCount = 1;
+  const throttle = new Throttle(clock, 8, () => runningCount);
+  const user = { onAvailable: () => undefined };
+  throttle.start(1_000);
+  await clock.advance(1_000);
+  expect([throttle.tryTake(user), clock.pendingCount()]).toEqual([false, 1]);
+  runningCount = 0;
+  expect([throttle.tryTake(user), clock.pendingCount()]).toEqual([true, 0]);
 });
