@@ -1,3 +1,4 @@
+// @module-tag slow
 import { Logger } from '@nestjs/common';
 import type { ClientStan, PublishReceipt } from 'nestjs-stan';
 import { PayloadTooLargeError, PublishBufferFullError, StanError, uniqueClientId } from 'nestjs-stan';
@@ -255,7 +256,8 @@ describe('publishing without a broker', () => {
   });
 
   it('rejects an event after publishTimeoutMs if that expires first', async () => {
-    const client = startUnconnectedClient({ ...(await options()), clientId: fresh('tickets'), publishTimeoutMs: 50 });
+    const timeouts = { publishTimeoutMs: 50, reconnect: { firstConnectTimeoutMs: 60_000 } };
+    const client = startUnconnectedClient({ ...(await options()), clientId: fresh('tickets'), ...timeouts });
     await expect(client.emitAsync('ticket:created', 1)).rejects.toMatchObject({
       code: 'STAN_PUBLISH_TIMEOUT',
       attempts: 0,

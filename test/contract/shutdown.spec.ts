@@ -301,8 +301,10 @@ contract('shutdown', (t) => {
         server: { servers: proxy.url, drainTimeoutMs: 300, connectTimeoutMs: 500 },
         controllers: [listenerFor(subject, durableQueue(fresh('orders')), () => undefined)],
       });
+      // On a busy machine, the first connection takes several attempts.
+      const firstAttempts = proxy.acceptedCount;
       proxy.refuse();
-      await eventually(() => proxy.acceptedCount >= 2, { what: 'an attempt to reconnect' });
+      await eventually(() => proxy.acceptedCount > firstAttempts, { what: 'an attempt to reconnect' });
       await app.close();
       const attempts = proxy.acceptedCount;
       await t.pass(500);

@@ -5,7 +5,10 @@
 import type { TestSpecification } from 'vitest/node';
 import { BaseSequencer } from 'vitest/node';
 
-/** Files that take over 25 seconds on two cores, the longest first. Each run lists its slowest files. */
+/**
+ * Files that take over 25 seconds on two cores; each run lists its slowest files. Those that need much CPU time are spread
+ * over the list, so that they do not all run beside the fault tests with short timeouts.
+ */
 const longest = [
   'test/faults/exactly-once-under-kills.spec.ts',
   'test/e2e/sample-app/crashes.real.spec.ts',
@@ -22,6 +25,13 @@ const longest = [
   'test/faults/resume.spec.ts',
   'test/e2e/demos/demos.spec.ts',
   'test/faults/transport-cut.spec.ts',
+  'test/e2e/dashboard/page.real.spec.ts',
+  'test/contract/jetstream/reconfigured-online.spec.ts',
+  'test/faults/single-active.spec.ts',
+  'test/contract/event-store/mongodb.real.spec.ts',
+  'test/faults/migrate/live-move.real.spec.ts',
+  'test/unit/models/ordinary-days.spec.ts',
+  'test/e2e/sample-app/counting.spec.ts',
 ];
 
 const rankOf = ({ moduleId }: TestSpecification): number => {

@@ -1,3 +1,4 @@
+// @module-tag slow
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { defineEvents, StanModule } from 'nestjs-stan';

@@ -1,10 +1,11 @@
 import type { IncomingMessage, Server } from 'node:http';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { InvalidOptionError } from '../../../lib/core/errors/options.js';
 import { MonitoringError } from '../../../lib/core/errors/stores-and-tools.js';
 import { StanMonitoring } from '../../../lib/stan-monitoring/index.js';
+import { useEventLoopTime } from '../../support/event-loop-time.js';
 
 interface Reply {
   readonly status?: number;
@@ -167,8 +168,9 @@ describe('StanMonitoring', () => {
 describe('StanMonitoring with the addresses of several servers', () => {
   const row = (name: string) => ({ name, subs_count: 1 });
   /** One port that serves each server under its own path. */
-  async function serveAll(servers: Record<string, { serverz: object; channels: string[] }>) {
+  async function serveAll(servers: Record<string, { serverz: object; channels: string[] }>, onRequest?: () => void) {
     const { url } = await serve(({ url: path = '' }) => {
+      onRequest?.();
       const { pathname, searchParams } = new URL(path, 'http://host');
       const { serverz, channels } = servers[pathname.split('/')[1] ?? ''] ?? {};
       if (pathname.endsWith('serverz')) return { body: { cluster_id: 'c', version: '0.25.6', ...serverz } };
@@ -202,8 +204,15 @@ describe('StanMonitoring with the addresses of several servers', () => {
       const id = String(index);
       return [id, { serverz: { server_id: id, state: 'CLUSTERED', role }, channels: [] }] as const;
     });
-    const monitoring = await serveAll(Object.fromEntries(servers));
+    useEventLoopTime();
+    let requestCount = 0;
+    const monitoring = await serveAll(Object.fromEntries(servers), () => {
+      requestCount += 1;
+      // The time for an election runs out as the second round of requests begins.
+      if (requestCount === 3) vi.advanceTimersByTime(5_000);
+    });
     expect((await captureFailure(monitoring.serverz())).message).toContain(reason);
+    expect(requestCount).toBe(4);
   });
 
   it('merges the channels of partitioned servers', async () => {

@@ -1,7 +1,8 @@
+// @module-tag slow
 // A cluster's paginated JetStream lists, which omit whatever is hosted on servers that are down.
 import { StanLag } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { runLag } from '../../../../lib/cli/lag.js';
 import { runDoctor } from '../../../../lib/cli/doctor/run-doctor.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
@@ -76,6 +77,8 @@ async function run(command: typeof runLag, cluster: Cluster, ...args: string[]) 
   return { code, out: io.out(), err: io.err() };
 }
 
+beforeEach(useEventLoopTime);
+
 describe('the lag of one service', () => {
   const ofMail = async (missing: string) => {
     const { url } = await startCluster({ missingConsumers: [missing] });
@@ -103,7 +106,6 @@ it.each([
 
 describe('listing all channels', () => {
   it('reads all pages, and allows a page more time than other requests', async () => {
-    useEventLoopTime();
     expect(await readLag({ listMs: 400 }, 200)).toEqual(['orders-mail', 'payments-mail']);
   });
 
