@@ -122,10 +122,10 @@ for (const source of sources) {
         ran.push(id),
       );
       const come = await fixture.prepare('a');
-      fixture.isStoreAway = true;
+      fixture.isStoreDown = true;
       await come();
       await t.eventually(() => server.problems().some((problem) => problem.includes('ECONNREFUSED')));
-      fixture.isStoreAway = false;
+      fixture.isStoreDown = false;
       await t.eventually(() => ran.length === 1);
       expect(fixture.reported.deadLetters).toEqual([]);
     });

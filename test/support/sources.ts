@@ -62,7 +62,7 @@ export class SourceFixture {
   /** The outcomes that the servers have reported for the handler under test. */
   readonly reported = { failures: [] as unknown[], undecodable: [] as unknown[], deadLetters: [] as unknown[] };
   /** While true, the event store fails before the handler under test can begin. */
-  isStoreAway = false;
+  isStoreDown = false;
   /** While true, the events of the handler under test cannot be decoded. */
   areBytesBad = false;
   readonly service = fresh('orders');
@@ -73,7 +73,7 @@ export class SourceFixture {
     private readonly source: Source,
     postgres: UsedPostgres,
   ) {
-    const isDown = (version: number): boolean => this.isStoreAway && version === source.version;
+    const isDown = (version: number): boolean => this.isStoreDown && version === source.version;
     this.store = new StoreThatFails(fromPg<pg.PoolClient>(postgres.pool), isDown, {
       schema: postgres.schema(),
       sweepMs: 100,

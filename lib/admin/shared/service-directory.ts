@@ -62,7 +62,7 @@ export class ServiceDirectory {
     return isAmbiguous ? { ...address, name: `${group}/${group}` } : address;
   }
 
-  /** Whether a filter selects a subscription. A name that has two meanings selects both. */
+  /** Whether a filter selects a subscription. An ambiguous name selects all of its matches. */
   matches(name: string | undefined, group: string, subject: string): boolean {
     if (name === undefined || name === group) return true;
     const wanted = this.parse(name);
@@ -218,12 +218,12 @@ function resolvePlainName(
 }
 
 function toAmbiguousError(name: string, services: readonly string[]): AdminError {
-  const meanings = services.map((service) =>
+  const candidates = services.map((service) =>
     service === name ? `the service ("${name}/${allGroups}")` : `a group of "${service}" ("${service}/${name}")`,
   );
   return new AdminError(
     'STAN_REJECTED',
-    `"${name}" could mean ${meanings.join(' or ')}: use one of the names in parentheses; nothing was changed`,
+    `"${name}" could mean ${candidates.join(' or ')}: use one of the names in parentheses; nothing was changed`,
   );
 }
 

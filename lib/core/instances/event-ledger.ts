@@ -27,7 +27,7 @@ export class EventLedger implements SharedLedger {
   private firstNew = Infinity;
   /** The members that STAN listed at the last check, and the clients that have sent their part since it began. */
   private members: readonly string[] | undefined;
-  private heard = new Set<string>();
+  private senders = new Set<string>();
   private checkedAtMs: number;
   private nextCheckAtMs = -Infinity;
   private nextQueryAtMs = -Infinity;
@@ -137,7 +137,7 @@ export class EventLedger implements SharedLedger {
     const { received = [], earlier = [], acked = [], held = [], left = [], lost = [] } = part;
     const { history, unacked, host } = this;
     // The report of a loss says nothing else about its sender's events.
-    if (lost.length === 0 && this.heard.size < maxRanges) this.heard.add(clientId);
+    if (lost.length === 0 && this.senders.size < maxRanges) this.senders.add(clientId);
     if (host.findsGaps) for (const { from, to } of received) history.received.add(from, to);
     if (this.members?.includes(clientId) === true) for (const { from, to } of earlier) history.received.add(from, to);
     for (const { from, to } of acked) history.ackedByPeers.add(from, to);
@@ -172,9 +172,9 @@ export class EventLedger implements SharedLedger {
     const { exchange, clientId } = this.host;
     if (this.owner.queueGroup === undefined) return true;
     const { members, firstSequence } = retention;
-    const { heard } = this;
+    const { senders } = this;
     const others = [...(this.members ?? []), ...(members ?? [])].filter((member) => member !== clientId);
-    // Only the broker's list of members is complete, so on JetStream every instance that was ever heard from counts.
+    // Only the broker's list of members is complete, so on JetStream every instance that has ever sent a message counts.
     const sinceMs = members === undefined ? -Infinity : this.checkedAtMs;
     const isOpen = (sequence: number): boolean => {
       const event = this.unacked.get(sequence);
@@ -188,14 +188,14 @@ export class EventLedger implements SharedLedger {
     // Even a sole member waits before it reports a loss, since a redelivery may be on its way.
     if (ranges.length === 0 || (isAlone && from >= firstSequence)) {
       this.members = members ?? [];
-      this.heard = new Set();
+      this.senders = new Set();
       return true;
     }
     const haveReplied = await exchange.ask(this, { from, to }, sinceMs);
     // A member that has left meanwhile has sent its last part.
-    const isComplete = (haveReplied || isAlone) && others.every((member) => heard.has(member));
-    this.members = (members ?? []).filter((member) => !heard.has(member));
-    this.heard = new Set();
+    const isComplete = (haveReplied || isAlone) && others.every((member) => senders.has(member));
+    this.members = (members ?? []).filter((member) => !senders.has(member));
+    this.senders = new Set();
     return isComplete;
   }
 

@@ -16,7 +16,7 @@ import type { Fields } from './reply-fields.js';
 export class LedgerExchange {
   private readonly ledgers = new Map<string, SharedLedger>();
   private readonly rounds = new Map<string, Round>();
-  /** The other instances of each service, by run id, with the time at which each was last heard from. */
+  /** The other instances of each service, by run id, with the time of the last message from each. */
   private readonly peers = new Map<string, Map<string, number>>();
   /** Whether the instances that started before this one have been asked to identify themselves. */
   private knowsPeers = false;
@@ -58,7 +58,7 @@ export class LedgerExchange {
 
   /**
    * Asks the other members for their part of a range, which `SharedLedger.merge()` receives. Resolves with whether the
-   * query got through, and every instance that was heard from since `sinceMs` has replied.
+   * query got through, and every instance that has sent a message since `sinceMs` has replied.
    */
   async ask({ key, service }: SharedLedger, range: SequenceRange, sinceMs: number): Promise<boolean> {
     const id = randomUUID();

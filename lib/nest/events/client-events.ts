@@ -36,7 +36,7 @@ export class ClientEvents {
     this.missedReason = undefined;
   }
 
-  /** Logs each reason once, since the retries may go on for days. */
+  /** Logs each reason once, since the retries may continue for days. */
   private logMissedConnection({ message, code }: StanError): void {
     if (message === this.missedReason) return;
     this.missedReason = message;

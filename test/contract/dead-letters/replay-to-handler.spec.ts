@@ -23,7 +23,7 @@ contract('dead letters of a running service', (t) => {
       expect(shop.billing.data).toEqual([{ id: 1 }]);
       const billed = shop.billing.sequences;
 
-      shop.mend();
+      shop.fix();
       expect(await command(t, ['replay', '--all', '--handler', '--subject', shop.dead])).toMatch(/^\d+ replayed to /);
       await t.eventually(() => shop.orders.count === 1, { what: 'the replayed event' });
       expect(shop.orders.deliveries[0]).toMatchObject({ data: { id: 1 }, sequence: billed[0], redelivered: true });
@@ -38,7 +38,7 @@ contract('dead letters of a running service', (t) => {
       const shop = await startShop(t);
       await shop.publish({ id: 1 });
       await shop.whenDead(1);
-      shop.mend();
+      shop.fix();
       await command(t, ['replay', '--all', '--subject', shop.dead]);
       await t.eventually(() => shop.orders.count === 1 && shop.billing.count === 2);
     });
@@ -171,7 +171,7 @@ async function startShop(t: Contract) {
     dead,
     orders,
     billing,
-    mend: () => (isBroken = false),
+    fix: () => (isBroken = false),
     publish: (ticket: Ticket) => client.publish(event, JSON.stringify(ticket)),
     whenDead: (count: number) =>
       t.eventually(async () => (await listed(t, dead)).length === count, { what: 'a dead letter' }),

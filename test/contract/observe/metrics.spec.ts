@@ -89,7 +89,7 @@ contract('metrics', (t) => {
     await client.emitAsync(subject, { id: 'a', version: 1 });
     await t.eventually(async () => (await read(registry, 'stan_parked_events', 'stream'))['ticket'] === undefined);
     expect(parkedVersions).toEqual([2, 3]);
-    store.parkedByStream = () => Promise.reject(new Error('the database is away'));
+    store.parkedByStream = () => Promise.reject(new Error('the database is down'));
     expect(await registry.metrics()).toContain('stan_session_up{client="server"} 1');
   });
 

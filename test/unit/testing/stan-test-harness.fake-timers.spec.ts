@@ -13,7 +13,7 @@ class Orders {
   })
   placed() {
     runs += 1;
-    if (runs === 1) throw new Error('the database is away');
+    if (runs === 1) throw new Error('the database is down');
   }
 }
 

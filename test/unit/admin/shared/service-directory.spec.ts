@@ -36,8 +36,8 @@ describe('an action', () => {
   it.each([
     ['receipts', /billing\/receipts.*orders\/receipts/],
     ['mail', /mail\/\*.*orders\/mail/],
-  ])('on "%s" fails without a subject, and lists both meanings', (name, meanings) => {
-    expect(() => shop.resolve(name)).toThrow(meanings);
+  ])('on "%s" fails without a subject, and lists both matches', (name, matches) => {
+    expect(() => shop.resolve(name)).toThrow(matches);
   });
 
   it("finds a group's control channel for a subject that the group does not read yet", () => {
@@ -72,7 +72,7 @@ it.each([
   expect(shop.getAddress(group, subject)).toEqual({ name, flags: [] });
 });
 
-it('a filter selects both meanings of a name', () => {
+it('a filter selects both matches of an ambiguous name', () => {
   expect(
     shop
       .list('mail')

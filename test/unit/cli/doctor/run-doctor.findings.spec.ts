@@ -12,20 +12,20 @@ it('prints only the worst findings of a rule that has thousands, and all finding
     subject: `${rule}.${String(index)}`,
     service: 'orders',
     finding: 'it is so',
-    remedy: `mend ${String(index)}`,
+    remedy: `fix ${String(index)}`,
   });
   const many = Array.from({ length: 10_000 }, (_, index) => finding('offline', index));
   printFindings([...many, finding('stalled', 1), finding('stalled', 2)], io);
   expect(io.out().split('\n')).toEqual([
     'error    offline.0, orders: it is so',
-    '         mend 0',
+    '         fix 0',
     '         offline.1, orders: it is so',
     '         offline.2, orders: it is so',
     '         and 9997 more of the rule "offline": see --json',
     'error    stalled.1, orders: it is so',
-    '         mend 1',
+    '         fix 1',
     'error    stalled.2, orders: it is so',
-    '         mend 2',
+    '         fix 2',
     '',
   ]);
 });

@@ -258,7 +258,7 @@ describe('an event that waits for a retry and then for a free slot', () => {
     await harness.arrive(1, { redeliveryCount: 1 });
     await harness.lastRun().succeed();
     expect(harness.lastRun().sequence).toBe(1);
-    await harness.lastRun().fail(new Error('for good'));
+    await harness.lastRun().fail(new Error('permanent'));
     expect(harness.eventsOf('handlerError').at(-1)).toMatchObject({ deliveries: 1, tries: 2 });
   });
 });

@@ -64,7 +64,7 @@ describe('a deferral with throttle', () => {
     });
   });
 
-  it('with perKey goes on for the keys that an operator has not named', async () => {
+  it('with perKey continues for the keys that an operator has not named', async () => {
     const harness = await throttle({ perKey: { key: String } }, 1, ['a', 'b']);
     harness.pipeline.endThrottles(['b']);
     expect(started(harness)).toEqual([1, 3, 4]);
