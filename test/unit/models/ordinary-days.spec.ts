@@ -94,13 +94,13 @@ const days = {
   },
   'a long job waits behind shorter ones': {
     instances: 1,
-    runMs: 5,
+    runMs: ackWaitMs * 0.8,
     concurrency: 1,
     timeoutMs: ackWaitMs * 2,
     episodes: [
-      { type: 'slow', atMs: 0, forMs: ackWaitMs * 8, runMs: ackWaitMs * 1.9, isMixed: true },
-      { type: 'burst', atMs: 1, count: 3, keys: 50, gapMs: 0 },
+      { type: 'burst', atMs: 1, count: 4, keys: 50, gapMs: 0 },
       { type: 'scale', atMs: 100, instances: 2 },
+      { type: 'slow', atMs: ackWaitMs * 2, forMs: ackWaitMs * 8, runMs: ackWaitMs * 1.9 },
     ],
   },
   'the connection of a long job goes silent': {
