@@ -19,6 +19,22 @@ const conventions = [
   },
 ];
 
+/**
+ * The gate saves time by linting the tests without type information, and by not looking for deprecations, which come with
+ * new dependencies. `npm run lint` and the weekly run apply all rules.
+ */
+const gateOverrides = [
+  { files: ['**/*.{ts,tsx}'], rules: { '@typescript-eslint/no-deprecated': 'off' } },
+  {
+    files: ['test/**/*.ts'],
+    extends: [tseslint.configs.disableTypeChecked],
+    // Otherwise `consistent-type-imports` reads these from the TypeScript project.
+    languageOptions: { parserOptions: { experimentalDecorators: true, emitDecoratorMetadata: true } },
+  },
+  // Comments disable some of the rules that are off here.
+  { linterOptions: { reportUnusedDisableDirectives: 'off' } },
+];
+
 export default tseslint.config(
   {
     ignores: [
@@ -205,4 +221,5 @@ export default tseslint.config(
       },
     },
   },
+  ...(process.env.TEST_SCOPE === 'gate' ? gateOverrides : []),
 );

@@ -40,6 +40,9 @@ const WEEKLY = new Set(['nest11-jest29', 'nest11-monorepo', NX]);
 const RUNS_THE_EXAMPLE = new Set(['nest11-cjs', 'nest12-esm']);
 const RUNS_THE_SPEC = new Set(['nest11-jest29', 'nest11-jest30', 'nest12-esm']);
 
+/** Installs and compilers have no short time limits, so they yield the CPU to tests that run at the same time. */
+const lowestPriority = ['-n', '19'];
+
 const tarball = pack();
 const example = readmeExample();
 let failures = 0;
@@ -94,16 +97,15 @@ async function install(name) {
   }
   const wanted = name === NX ? applyNxRecipe(folder, tarball) : tarball;
   const args = ['install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error', wanted];
-  const npm = start('npm', args, folder, process.env);
-  await npm.ends(0, 900);
+  await start('nice', [...lowestPriority, 'npm', ...args], folder, process.env).ends(0, 1_500);
   return folder;
 }
 
 async function check(name, folder) {
-  runScripts('check:', name, folder);
+  runScripts('check:', name, folder, RUNS_THE_SPEC.has(name) ? run : runWhenIdle);
   if (name === NX) await checkNxBundle(folder);
   if (!RUNS_THE_EXAMPLE.has(name)) return;
-  run(folder, 'npx', ['--no-install', 'tsc', '-p', '.']);
+  runWhenIdle(folder, 'npx', ['--no-install', 'tsc', '-p', '.']);
   console.log(`✓ ${name}: the README's example compiles, with typed events and a health check`);
   for (const [title, command] of brokers(folder)) {
     await runExample(folder, command, process.execPath);
@@ -113,7 +115,7 @@ async function check(name, folder) {
     await runExample(folder, brokers(folder)[0][1], await nodeBinary(version));
     console.log(`✓ ${name}: the README's example runs on Node ${version}`);
   }
-  runScripts('run:', name, folder);
+  runScripts('run:', name, folder, run);
 }
 
 /** Installs the bundle as its image would, in an empty folder and with an empty cache, and runs it on each broker. */
@@ -143,10 +145,10 @@ async function checkNxBundle(workspace) {
   }
 }
 
-function runScripts(prefix, name, folder) {
+function runScripts(prefix, name, folder, runCommand) {
   const { scripts = {} } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
   for (const script of Object.keys(scripts).filter((key) => key.startsWith(prefix))) {
-    run(folder, 'npm', ['run', '--silent', script]);
+    runCommand(folder, 'npm', ['run', '--silent', script]);
     console.log(`✓ ${name}: ${script.replace(prefix, '').replaceAll('-', ' ')}`);
   }
 }
@@ -157,7 +159,7 @@ async function nodeBinary(version) {
   if (!existsSync(folder)) {
     mkdirSync(folder);
     writeFileSync(join(folder, 'package.json'), '{"private":true}');
-    run(folder, 'npm', [
+    runWhenIdle(folder, 'npm', [
       'install',
       '--no-audit',
       '--no-fund',
@@ -274,6 +276,10 @@ function run(cwd, file, args) {
   });
   if (status !== 0) throw new Error(`${file} ${args.join(' ')} ended with ${status}\n${stdout}${stderr}`);
   return stdout;
+}
+
+function runWhenIdle(cwd, file, args) {
+  return run(cwd, 'nice', [...lowestPriority, file, ...args]);
 }
 
 function freePort() {

@@ -9,7 +9,8 @@ const look = (chunk) => {
 };
 child.stdout.on('data', look);
 child.stderr.on('data', look);
-const late = setTimeout(() => child.kill('SIGKILL'), 30_000);
+// In the gate this runs at the lowest priority, and may get no CPU time for minutes.
+const late = setTimeout(() => child.kill('SIGKILL'), 900_000);
 child.once('exit', () => {
   clearTimeout(late);
   if (/127\.0\.0\.1:1/.test(output)) return;
