@@ -58,6 +58,9 @@ function standardChecker(schema: StandardSchema): PayloadChecker {
   return checker;
 }
 
+/** The appended transform slows a handler down, and a sender needs it only for its first payloads. */
+const maxObservedCalls = 1_000;
+
 /**
  * zod's Standard Schema entry point tries synchronously first, and abandons a refinement's promise, whose rejection ends the
  * process. `safeParseAsync()` always returns a promise, so an appended transform shows whether the schema has awaited anything.
@@ -65,11 +68,14 @@ function standardChecker(schema: StandardSchema): PayloadChecker {
  */
 function zodChecker(schema: ZodSchema): PayloadChecker {
   let isInCall = false;
+  let calls = 0;
   const observed = schema.transform?.((output) => {
     if (!isInCall) checker.isAsync = true;
     return output;
   });
   const parse = (value: unknown): ReturnType<ZodSchema['safeParseAsync']> => {
+    calls += 1;
+    if (calls > maxObservedCalls) checker.isAsync = true;
     isInCall = true;
     try {
       return (observed === undefined || checker.isAsync === true ? schema : observed).safeParseAsync(value);

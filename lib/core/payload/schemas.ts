@@ -154,7 +154,7 @@ export type CheckResult =
 export interface PayloadChecker {
   (value: unknown): CheckResult | Promise<CheckResult>;
   /**
-   * True once a Standard Schema has validated asynchronously, or if that cannot be seen. Such a schema must not run on data
+   * True once a Standard Schema has validated asynchronously, or if that is not observed. Such a schema must not run on data
    * that the app did not give it: zod leaves a rejection unhandled if two refinements fail.
    */
   isAsync?: boolean;

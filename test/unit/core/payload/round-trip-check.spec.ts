@@ -78,6 +78,16 @@ it('validates plain data once, and other data twice only in the first 20 payload
   expect(validate).toHaveBeenCalledTimes(30 + 19);
 });
 
+it('stops observing a zod schema after 1,000 payloads, and then no longer runs it on the JSON', async () => {
+  const validate = vi.fn(() => true);
+  const contract = defineEvents({ placed: z.any().refine(validate) });
+  for (let count = 0; count < 1_000; count += 1) await contract.read('placed', { id: 1 });
+  const { client, getWarnings } = await start({ contract });
+  await client.emitAsync('placed', dated);
+  await getWarnings();
+  expect(validate).toHaveBeenCalledTimes(1_001);
+});
+
 it.each(['request', 'reply'])('warns the sender of a %s whose JSON violates the contract', async (part) => {
   const requests = defineRequests({ ask: { [part]: withDate } });
   const responder = createResponder('ask', () => dated, { contract: requests as never });
