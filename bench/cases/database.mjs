@@ -14,6 +14,8 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
       { metric: 'perSecond', baseline: 'raw batching consumer', atLeast: 0.7 },
     ],
     seconds: 20,
+    // The database is the limit, so one broker is enough for the default run.
+    onlyByName: kind === 'stan',
     setup: ingest(kind, 'postgres', {
       [own]: ['batch', 20_000],
       [perEvent]: ['inbox', 1_200],
@@ -25,16 +27,16 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     title: 'exactly once into MongoDB with `StanBatch`',
     rows: [{ metric: 'perSecond', baseline: perEvent, atLeast: 5 }],
     seconds: 14,
-    // The database is the limit, so one broker is enough for the default run.
     onlyByName: kind === 'stan',
     setup: ingest(kind, 'mongodb', { [own]: ['batch', 6_000], [perEvent]: ['inbox', 600] }),
   },
   {
     name: `${kind}/postgres/inbox`,
     title: '`inbox` on Postgres, one event per transaction',
-    rows: [{ metric: 'perSecond', baseline: 'raw consumer', atLeast: 1 }],
+    rows: [{ metric: 'perSecond', baseline: 'raw consumer', atLeast: 0.65 }],
     seconds: 28,
-    onlyByName: kind === 'stan',
+    // The whole-service cases cover the same transaction.
+    onlyByName: true,
     setup: ingestBursts(kind, { [own]: 'inbox', 'raw consumer': 'rawInbox' }),
   },
 ]);

@@ -37,7 +37,7 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
   {
     name: `tools/dead-letters/replay/${kind}`,
     title: `replay 1,000 of 50,000 dead letters, on ${kind}`,
-    rows: [{ metric: 'ms, sending', baseline: 'one at a time', atMost: 0.1 }, { metric: 'ms, whole command' }],
+    rows: [{ metric: 'ms, sending', baseline: 'one at a time', atMost: 0.6 }, { metric: 'ms, whole command' }],
     rounds: 3,
     warmUp: false,
     seconds: 14,

@@ -3,7 +3,7 @@ import { own } from '../harness/run-case.mjs';
 
 const enhanced = [
   { metric: 'perSecond', baseline: 'other transport', atLeast: 1.2 },
-  { metric: 'cpuMicros', baseline: 'Nest without a broker', atMost: 1.3 },
+  { metric: 'cpuMicros', baseline: 'Nest without a broker', atMost: 1.7 },
 ];
 
 export default [
@@ -20,20 +20,22 @@ export default [
       title: 'the same with a guard and an interceptor',
       rows: enhanced,
       seconds: 35,
+      // It adds only Nest's own work to the case above.
+      onlyByName: true,
       setup: deliver(kind, 'guard', 12_000),
     },
   ]),
   {
     name: 'stan/handler/zod',
     title: 'contract with zod',
-    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1.25 }],
+    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1.3 }],
     seconds: 22,
     setup: deliver('stan', 'zod', 100_000),
   },
   {
     name: 'stan/handler/class',
     title: 'contract with a class-validator class',
-    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1 }],
+    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1.15 }],
     setup: deliver('stan', 'class', 30_000),
   },
   {

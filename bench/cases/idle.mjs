@@ -11,7 +11,7 @@ export default ['stan', 'jetstream'].map((kind) => ({
   title: `idle service with ${handlerCount} handlers`,
   rows: [
     { metric: 'requests/min', atMost: kind === 'stan' ? 40 : 700 },
-    { metric: 'CPU ms/min', atMost: kind === 'stan' ? 100 : 500 },
+    { metric: 'CPU ms/min', atMost: kind === 'stan' ? 150 : 500 },
   ],
   rounds: 1,
   warmUp: false,

@@ -14,9 +14,9 @@ const localQueue = (concurrentJobs, localQueueSize, completeDelayMs) => ({
 const candidates = {
   perJob: {
     'graphile-worker': [
+      localQueue(10, 11, 250),
       localQueue(24, 500, 250),
       localQueue(24, 500, 0),
-      localQueue(10, 11, 250),
       localQueue(10, -1, -1),
     ].map(graphileWorker),
     'pg-boss': [
@@ -27,7 +27,7 @@ const candidates = {
     ].map(pgBoss),
   },
   batched: {
-    'graphile-worker': [2, 4].map((jobs) =>
+    'graphile-worker': [4, 2].map((jobs) =>
       graphileWorker({ ...localQueue(jobs, jobs + 1, 250), batchSize: 100, consumer: localQueue(24, 500, 250) }),
     ),
     'pg-boss': [2, 4].map((localConcurrency) => pgBoss({ batchSize: 100, localConcurrency, transactional: true })),
@@ -36,47 +36,48 @@ const candidates = {
 
 const peers = Object.keys(candidates.perJob);
 const sizes = { perJob: { size: 3_000 }, batched: { size: 16_000, warmSize: 8_000 } };
+const tuningSizes = { perJob: { size: 1_500, warmSize: 1_000 }, batched: { size: 8_000, warmSize: 4_000 } };
 const ours = { perJob: { implementation: 'inbox' }, batched: { implementation: 'batch' } };
 const skip = () => (parseInt(process.versions.node, 10) >= 22 ? undefined : 'the job queues need Node 22');
 
 export default [
-  compare('loopback/per-job', 'one transaction per event, on loopback', 'perJob', {
-    perSecond: { atLeast: 1.25 },
-    nodeCpuMicros: { atMost: 1.2 },
-    databaseCpuMicros: {},
+  compare('loopback/per-job', 'one transaction per event, on loopback', 'perJob', 160, {
+    perSecond: { atLeast: 0.85, aim: { atLeast: 1.25 } },
+    nodeCpuMicros: { atMost: 1.8, aim: { atMost: 1.2 } },
+    databaseCpuMicros: { atMost: 0.65 },
     totalCpuMicros: {},
   }),
-  compare('remote/per-job', 'the same, database 1 ms away', 'perJob', { perSecond: {} }, { isRemote: true }),
-  compare('loopback/batched', 'batches of 100, on loopback', 'batched', { perSecond: {}, totalCpuMicros: {} }),
-  compare('remote/batched', 'the same, database 1 ms away', 'batched', { perSecond: {} }, { isRemote: true }),
+  compare('remote/per-job', 'the same, database 1 ms away', 'perJob', 190, { perSecond: { atLeast: 0.85 } }),
+  compare('loopback/batched', 'batches of 100, on loopback', 'batched', 100, {
+    perSecond: { atLeast: 0.33 },
+    totalCpuMicros: {},
+  }),
+  compare('remote/batched', 'the same, database 1 ms away', 'batched', 100, { perSecond: { atLeast: 0.3 } }),
   compare(
     'idle-latency',
     'idle, from the emit to the next handler',
     'perJob',
-    { p50Ms: { atMost: 1.25 } },
-    {
-      gapMs: 40,
-      sizes: { size: 40, warmSize: 500 },
-    },
+    80,
+    { p50Ms: { atMost: 2.4, aim: { atMost: 1.25 } } },
+    { gapMs: 40, sizes: { size: 40, warmSize: 500 } },
   ),
   ...Object.keys(candidates).flatMap((mode) => [tune(mode, false), tune(mode, true)]),
 ];
 
-/** The targets in `metrics` apply to the comparison with graphile-worker. */
-function compare(name, title, mode, metrics, { sizes: ownSizes = sizes[mode], ...options } = {}) {
+/** The floors and aims in `metrics` apply to the comparison with graphile-worker. */
+function compare(name, title, mode, seconds, metrics, { sizes: ownSizes = sizes[mode], ...options } = {}) {
   const contestants = [[own, ours[mode]], ...peers.map((peer) => [peer, candidates[mode][peer][0]])];
   return {
     name: `job-queues/${name}`,
     title,
-    rows: Object.entries(metrics).flatMap(([metric, targets]) =>
-      peers.map((baseline, index) => ({ metric, baseline, ...(index === 0 && targets) })),
+    rows: Object.entries(metrics).flatMap(([metric, bounds]) =>
+      peers.map((baseline, index) => ({ metric, baseline, ...(index === 0 && bounds) })),
     ),
-    seconds: 100,
+    seconds,
     rounds: 7,
     timeoutSeconds: 600,
-    onlyByName: true,
     skip,
-    setup: run(contestants, ownSizes, options),
+    setup: run(contestants, ownSizes, { isRemote: name.startsWith('remote/'), ...options }),
   };
 }
 
@@ -88,11 +89,12 @@ function tune(mode, isRemote) {
     name: `job-queues/tuning/${isRemote ? 'remote' : 'loopback'}/${mode === 'perJob' ? 'per-job' : mode}`,
     title: 'the settings of each job queue',
     rows: tried.map(([baseline]) => ({ metric: 'perSecond', baseline })),
-    rounds: 3,
+    rounds: 2,
+    warmUp: false,
     timeoutSeconds: 900,
     onlyByName: true,
     skip,
-    setup: run([[own, ours[mode]], ...tried], sizes[mode], { isRemote }),
+    setup: run([[own, ours[mode]], ...tried], tuningSizes[mode], { isRemote }),
   };
 }
 

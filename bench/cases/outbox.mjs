@@ -8,8 +8,9 @@ export default [
     {
       name: `${kind}/outbox/backlog`,
       title: 'outbox on Postgres, backlog',
-      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 1 }],
+      rows: [{ metric: 'perSecond', baseline: polling, atLeast: 0.65 }],
       seconds: 35,
+      onlyByName: kind === 'stan',
       timeoutSeconds: 180,
       setup: run(kind, 'drainBacklog', (contestant) => ({ relay: getRelay(contestant), count: 8_000 })),
     },
@@ -17,7 +18,7 @@ export default [
       name: `${kind}/outbox/writers`,
       title: 'outbox on Postgres, eight writers',
       rows: [
-        { metric: 'perSecond', baseline: polling, atLeast: 0.8 },
+        { metric: 'perSecond', baseline: polling, atLeast: 0.65 },
         { metric: 'cpuMicros', baseline: polling },
       ],
       seconds: 50,

@@ -13,7 +13,11 @@ export async function prepare({ db, database, schema, orders, settings: { batchS
   await createInbox(db);
   await runMigrations({ connectionString: database.url, schema: `${schema}_queue`, logger });
   await addJobs(db.pool, schema, 'order', batchSize === undefined ? orders : split(orders, batchSize));
-  await db.pool.query(`ANALYZE ${schema}_queue._private_jobs`);
+  await analyze(db, schema);
+}
+
+export function analyze(db, schema) {
+  return db.pool.query(`ANALYZE ${schema}_queue._private_jobs`);
 }
 
 export async function startOrders({ db, database, schema, accept, settings }) {

@@ -11,7 +11,11 @@ export async function prepare({ db, database, schema, orders }) {
   for (const name of ['order', 'ship']) await boss.createQueue(name, { notify: true });
   if (orders.length > 0) await boss.insert('order', orders.map(toJob));
   await boss.stop({ graceful: false });
-  await db.pool.query(`ANALYZE ${schema}_queue.job`);
+  await analyze(db, schema);
+}
+
+export function analyze(db, schema) {
+  return db.pool.query(`ANALYZE ${schema}_queue.job_common`);
 }
 
 export async function startOrders({ db, database, schema, accept, settings }) {

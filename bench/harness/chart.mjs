@@ -1,13 +1,14 @@
 import { formatNumber } from './report.mjs';
 
-/** Each is a label, the start of a case's name after its broker, and a baseline. The first such throughput row is shown. */
+/** Each is a label, the start of a case's name after its first segment, and a baseline. The first such throughput row is shown. */
 const headlines = [
-  ['Whole service, pg, database 1 ms away', 'service/remote/pg-fast', 'hand-written service'],
-  ['The same with default options of pg', 'service/remote/pg-default', 'hand-written service'],
-  ['The same with TypeORM', 'service/remote/typeorm', 'hand-written service'],
-  ['Whole service, pg, on loopback', 'service/loopback/pg-fast', 'hand-written service'],
-  ['Whole service with StanBatch', 'service/batch', 'hand-written service'],
-  ['Exactly once into Postgres with inbox', 'postgres/inbox', 'raw consumer'],
+  ['Whole service, default options', 'loopback/per-job', 'graphile-worker'],
+  ['Whole service, default options', 'loopback/per-job', 'pg-boss'],
+  ['Whole service, default options', 'service/loopback/pg-default', 'hand-written service'],
+  ['Whole service, fast set-up', 'service/loopback/pg-fast', 'hand-written service'],
+  ['Whole service, TypeORM, database 1 ms away', 'service/remote/typeorm', 'hand-written service'],
+  ['Whole service with StanBatch', 'loopback/batched', 'graphile-worker'],
+  ['Whole service with StanBatch', 'loopback/batched', 'pg-boss'],
   ['Exactly once into Postgres with StanBatch', 'postgres/batch', 'raw batching consumer'],
   ['Handler with ValidationPipe', 'handler/pipe', 'other transport'],
   ['Publish 128 B', 'publish/128b', 'raw client'],
@@ -18,8 +19,8 @@ const headlines = [
 
 /** The colors are distinguishable with color blindness. */
 const brokers = [
-  { key: 'jetstream', label: 'JetStream', color: '#0072b2' },
-  { key: 'stan', label: 'NATS Streaming', color: '#e69f00' },
+  { keys: ['jetstream', 'job-queues'], label: 'JetStream', color: '#0072b2' },
+  { keys: ['stan'], label: 'NATS Streaming', color: '#e69f00' },
 ];
 
 const title = 'Throughput of nestjs-stan, as a multiple of each baseline';
@@ -61,8 +62,9 @@ export function formatChart(results) {
 
 /** A case that did not run has no bar. */
 function findBars(results, [label, name, baseline]) {
-  const bars = brokers.flatMap(({ key, color }) => {
-    const rows = results.filter((result) => result.name.startsWith(`${key}/${name}`)).flatMap(({ rows }) => rows);
+  const bars = brokers.flatMap(({ keys, color }) => {
+    const matches = results.filter((result) => keys.some((key) => result.name.startsWith(`${key}/${name}`)));
+    const rows = matches.flatMap(({ rows }) => rows);
     const row = rows.find((row) => row.metric === 'perSecond' && row.baseline === baseline);
     const { figure, min = figure, max = figure } = row ?? {};
     return figure === undefined ? [] : { figure, min, max, color };

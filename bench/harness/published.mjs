@@ -20,8 +20,18 @@ export async function publish(cases, results) {
   );
   const published = cases
     .filter(({ name, onlyByName }) => !onlyByName && latest.has(name))
-    .map(({ name, title }) => ({ name, title, machine: latest.get(name).machine, rows: latest.get(name).rows }));
+    .map(({ name, title }) => ({
+      name,
+      title,
+      machine: latest.get(name).machine,
+      rows: latest.get(name).rows.map(withoutBounds),
+    }));
   writeFileSync(file, published.map((result) => `${JSON.stringify(result)}\n`).join(''));
   updatePage(await formatTables(published), formatChart(published));
   await updateReadme(published);
+}
+
+/** Floors and aims are kept in the cases alone. */
+function withoutBounds({ metric, baseline, value, baseValue, figure, min, max, rounds }) {
+  return { metric, baseline, value, baseValue, figure, min, max, rounds };
 }

@@ -3,17 +3,21 @@ import { join } from 'node:path';
 
 import { format } from 'prettier';
 
-const [inbox, handWritten] = ['`inbox`, concurrency 32', 'hand-written service'];
+const baselines = ['graphile-worker', 'pg-boss', 'hand-written service'];
 
-/** Each is a label, the start of a case's name after its broker, a baseline, and optionally the field to show instead of the ratio. */
+/** Each is a label, a metric, and the cases that compare it with the baselines. */
 const headlines = [
-  ['exactly once into Postgres with `StanBatch`, events/s', 'postgres/batch', inbox, 'value'],
-  ['the same, compared with one transaction per event', 'postgres/batch', inbox],
-  ['a handler with `ValidationPipe`, compared with another Nest transport', 'handler/pipe', 'other transport'],
-  ['`inbox` and outbox on pipelined `pg`, compared with hand-written code', 'service/loopback/pg-fast', handWritten],
-  ['the same with the database 1 ms away', 'service/remote/pg-fast', handWritten],
-  ['the same with TypeORM', 'service/remote/typeorm', handWritten],
-  ['handling jobs, compared with BullMQ', 'bullmq/handle', 'BullMQ'],
+  ['default options: events/s', 'perSecond', 'job-queues/loopback/per-job', 'jetstream/service/loopback/pg-default'],
+  ['… CPU of Node per event', 'nodeCpuMicros', 'job-queues/loopback/per-job', 'jetstream/service/loopback/pg-default'],
+  [
+    '… CPU of Node, Postgres and broker',
+    'totalCpuMicros',
+    'job-queues/loopback/per-job',
+    'jetstream/service/loopback/pg-default',
+  ],
+  ['… events/s, database 1 ms away', 'perSecond', 'job-queues/remote/per-job'],
+  ['… latency when idle', 'p50Ms', 'job-queues/idle-latency'],
+  ['batches of 100: events/s', 'perSecond', 'job-queues/loopback/batched'],
 ];
 
 const table = /(?<=## Performance\n\n[^|]*)(\|.*\n)+/;
@@ -22,16 +26,16 @@ const table = /(?<=## Performance\n\n[^|]*)(\|.*\n)+/;
 export async function updateReadme(results, file = join(import.meta.dirname, '..', '..', 'README.md')) {
   const text = readFileSync(file, 'utf8');
   if (!table.test(text)) throw new Error(`${file} has no table under "## Performance"`);
-  const lines = headlines.map(([label, name, baseline, field = 'figure']) => {
-    const cells = ['stan', 'jetstream'].map((broker) => {
-      const rows = results.filter((result) => result.name.startsWith(`${broker}/${name}`)).flatMap(({ rows }) => rows);
-      const number = rows.find((row) => row.metric === 'perSecond' && row.baseline === baseline)?.[field];
-      if (number === undefined) return '';
-      return field === 'value' ? Number(number.toPrecision(3)).toLocaleString('en-US') : `${number.toPrecision(2)}×`;
+  const lines = headlines.map(([label, metric, ...names]) => {
+    const rows = results.filter(({ name }) => names.includes(name)).flatMap(({ rows }) => rows);
+    const cells = baselines.map((baseline) => {
+      const ratio = rows.find((row) => row.metric === metric && row.baseline === baseline)?.figure;
+      return ratio === undefined ? '' : `${ratio.toPrecision(2)}×`;
     });
     return `| ${[label, ...cells].join(' | ')} |`;
   });
-  const markdown = await format(['| | STAN | JetStream |', '|-|-:|-:|', ...lines].join('\n'), { parser: 'markdown' });
+  const header = [`| compared with | ${baselines.join(' | ')} |`, `|-|${'-:|'.repeat(baselines.length)}`];
+  const markdown = await format([...header, ...lines].join('\n'), { parser: 'markdown' });
   writeFileSync(
     file,
     text.replace(table, () => markdown),

@@ -76,26 +76,25 @@ function formatRows({ title, rows, skipped }) {
   });
 }
 
-/** One line per target. */
+/** One line per floor, and then one per aim. Only a missed floor means a regression. */
 export function formatVerdicts(results) {
-  return results.flatMap(({ name, rows }) =>
-    rows.filter(formatTarget).map((row) => {
-      const { metric, baseline, figure, rounds } = row;
-      const measured = `${formatNumber(figure)}${baseline === undefined ? '' : ` × ${baseline}`}`;
-      const details = `target ${formatTarget(row)}, rounds: ${rounds}`;
-      return `${getVerdict(row).padEnd(7)} ${name}, ${units[metric] ?? metric}: ${measured} (${details})`;
-    }),
-  );
+  const rows = results.flatMap(({ name, rows }) => rows.map((row) => ({ name, ...row })));
+  const floors = rows.filter(formatBounds).map((row) => formatVerdict(row, 'floor', row, ['met', 'MISSED']));
+  const aims = rows.filter(({ aim }) => aim).map((row) => formatVerdict(row, 'aim', row.aim, ['reached', 'open']));
+  return [...floors, ...aims];
 }
 
-function formatTarget({ atLeast, atMost }) {
+function formatVerdict({ name, metric, baseline, figure, rounds }, kind, bounds, [within, outside]) {
+  const { atLeast = -Infinity, atMost = Infinity } = bounds;
+  const verdict = figure === undefined ? 'not run' : figure >= atLeast && figure <= atMost ? within : outside;
+  const measured = `${formatNumber(figure)}${baseline === undefined ? '' : ` × ${baseline}`}`;
+  const details = `${kind} ${formatBounds(bounds)}, rounds: ${rounds}`;
+  return `${verdict.padEnd(7)} ${name}, ${units[metric] ?? metric}: ${measured} (${details})`;
+}
+
+function formatBounds({ atLeast, atMost }) {
   if (atLeast !== undefined) return `≥ ${atLeast}`;
   return atMost === undefined ? '' : `≤ ${atMost}`;
-}
-
-function getVerdict({ figure, isMet }) {
-  if (figure === undefined) return 'not run';
-  return isMet ? 'met' : 'missed';
 }
 
 export function formatNumber(value) {

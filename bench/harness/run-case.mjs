@@ -37,7 +37,7 @@ export async function runCase(benchCase, options) {
     title,
     skipped,
     errors: [...errors],
-    // A quick run measures mostly the JIT, so its targets are not judged.
+    // A quick run measures mostly the JIT, so its floors and aims are not judged.
     rows: rows.map((row) => summarize(options.quick ? { metric: row.metric, baseline: row.baseline } : row, samples)),
     profile: samples.get(own).at(-1)?.profile,
   };
@@ -77,19 +77,17 @@ async function runRounds(benchCase, env, options, { samples, errors }) {
 
 /** Ratios are taken within each round, because a slow period of the machine then affects both contestants. */
 function summarize(row, samples) {
-  const { metric, baseline, atLeast = -Infinity, atMost = Infinity } = row;
+  const { metric, baseline } = row;
   const [values, baseValues] = [own, baseline].map((name) => samples.get(name)?.map((sample) => sample[metric]) ?? []);
   const ratios = values.map((value, round) => value / baseValues[round]).filter(Number.isFinite);
   const judged = baseline === undefined ? values : ratios;
-  const figure = median(judged);
   return {
     ...row,
     value: median(values),
     baseValue: median(baseValues),
-    figure,
+    figure: median(judged),
     ...(judged.length > 1 && { min: Math.min(...judged), max: Math.max(...judged) }),
     rounds: judged.length,
-    isMet: figure >= atLeast && figure <= atMost,
   };
 }
 

@@ -42,11 +42,13 @@ export async function serve({ implementation, count, warmCount, backlogCount, ga
       stopMeter = startMeter();
       firstAtMs = getSystemMs();
     }
+    // Autovacuum comes too late for a round. With statistics that lack the second queue, pg-boss is several times slower.
+    if (handled === warmCount / 2) void analyze?.(db, schema);
     handled += 1;
     if (samplesMemory && handled % 2_000 === 0) peakBytes = Math.max(peakBytes, getRetainedBytes());
     return { id, index, customer, addedAtMs: getSystemMs() };
   };
-  const { startOrders } = await loadImplementation(implementation);
+  const { analyze, startOrders } = await loadImplementation(implementation);
   const { stop, send } = await startOrders({ ...setup, db, accept, isBatched: implementation === 'batch' });
   measureService = () => {
     const measured = count - warmCount;
