@@ -15,6 +15,8 @@ export interface Instance {
   /** The periods in which the broker received nothing from it. */
   readonly gaps: Period[];
   lastStartMs: number;
+  /** When the manual ack of its last run that began before a pause was due. */
+  drainedAtMs?: number;
   /** Whether the broker still has a silent connection of it. */
   hasAbandonedConnection?: boolean;
 }

@@ -160,11 +160,17 @@ export class Rules {
     const event = this.events.get(id)!;
     Object.assign(event, { holder: instance, deliveredAtMs: Date.now() });
     this.starts.delivered(instance, event);
-    event.deliveries.push({ instance, isDuringPause: Date.now() < this.pauseEndMs });
+    event.deliveries.push({ instance, isDuringPause: this.isPaused(instance) });
     // STAN counts the ack wait of an event that it resends to a resumed durable from the end of the previous one.
     const isResent = event.receivers.size > 0 && Math.abs(Date.now() - this.pauseEndMs) < slackMs;
     if (isResent && !this.isJetStream) event.mayRepeat = true;
     if (!event.receivers.has(instance)) event.receivers.set(instance, Date.now());
+  }
+
+  /** An instance resumes only after it has finished and acked the runs that began before the pause. */
+  private isPaused(instance: Instance): boolean {
+    if (Date.now() < Math.max(this.pauseEndMs, instance.drainedAtMs ?? -Infinity)) return true;
+    return [...this.runs].some((run) => run.instance === instance && run.startMs < this.pauseEndMs);
   }
 
   deadLettered(id: number): void {
@@ -209,6 +215,7 @@ export class Rules {
     // STAN cannot restart an ack wait, so there the wait for a slot counts too.
     const tookMs = nowMs - (this.isJetStream ? run.startMs : run.deliveredAtMs);
     const { timeoutMs, connections, ackAfterMs = 0, backoffMs } = this.plan;
+    if (run.startMs < this.pauseEndMs) instance.drainedAtMs = nowMs + ackAfterMs;
     const isLate = tookMs + ackAfterMs > ackWaitMs - (this.isJetStream ? ackWaitMs * 0.05 : handoverMs);
     event.mayRepeat ||= isLate && timeoutMs === undefined && connections === undefined;
     this.isPlain &&= error === undefined && nowMs - run.startMs < ackWaitMs;
