@@ -20,10 +20,11 @@ const candidates = {
       localQueue(10, -1, -1),
     ].map(graphileWorker),
     'pg-boss': [
+      { batchSize: 100, localConcurrency: 2, notify: false },
       { batchSize: 100, localConcurrency: 2 },
-      { batchSize: 500, localConcurrency: 1 },
-      { batchSize: 20, localConcurrency: 4 },
-      { batchSize: 1, localConcurrency: 10, transactional: true },
+      { batchSize: 500, localConcurrency: 1, notify: false },
+      { batchSize: 20, localConcurrency: 4, notify: false },
+      { batchSize: 1, localConcurrency: 10, transactional: true, notify: false },
     ].map(pgBoss),
   },
   batched: {
@@ -46,6 +47,7 @@ export default [
     nodeCpuMicros: { atMost: 1.8, aim: { atMost: 1.2 } },
     databaseCpuMicros: { atMost: 0.65 },
     totalCpuMicros: {},
+    p99Ms: {},
   }),
   compare('remote/per-job', 'the same, database 1 ms away', 'perJob', 190, { perSecond: { atLeast: 0.85 } }),
   compare('loopback/batched', 'batches of 100, on loopback', 'batched', 100, {
@@ -59,19 +61,20 @@ export default [
     'perJob',
     80,
     { p50Ms: { atMost: 2.4, aim: { atMost: 1.25 } } },
-    { gapMs: 40, sizes: { size: 40, warmSize: 500 } },
+    { gapMs: 40, sizes: { size: 40, warmSize: 500 }, settings: { notify: true } },
   ),
   ...Object.keys(candidates).flatMap((mode) => [tune(mode, false), tune(mode, true)]),
 ];
 
-/** The floors and aims in `metrics` apply to the comparison with graphile-worker. */
-function compare(name, title, mode, seconds, metrics, { sizes: ownSizes = sizes[mode], ...options } = {}) {
-  const contestants = [[own, ours[mode]], ...peers.map((peer) => [peer, candidates[mode][peer][0]])];
+/** The floors in `metrics` apply to graphile-worker, and the aims to both peers. `settings` override those of the peers. */
+function compare(name, title, mode, seconds, metrics, { sizes: ownSizes = sizes[mode], settings, ...options } = {}) {
+  const getFastest = ([fastest]) => ({ ...fastest, settings: { ...fastest.settings, ...settings } });
+  const contestants = [[own, ours[mode]], ...peers.map((peer) => [peer, getFastest(candidates[mode][peer])])];
   return {
     name: `job-queues/${name}`,
     title,
     rows: Object.entries(metrics).flatMap(([metric, bounds]) =>
-      peers.map((baseline, index) => ({ metric, baseline, ...(index === 0 && bounds) })),
+      peers.map((baseline, index) => ({ metric, baseline, ...(index === 0 ? bounds : { aim: bounds.aim }) })),
     ),
     seconds,
     rounds: 7,

@@ -5,10 +5,10 @@ import { loadPeer } from './load-peer.mjs';
 
 const { PgBoss } = loadPeer('pg-boss');
 
-export async function prepare({ db, database, schema, orders }) {
+export async function prepare({ db, database, schema, orders, settings: { notify = true } }) {
   await createInbox(db);
   const boss = await connect(database, schema);
-  for (const name of ['order', 'ship']) await boss.createQueue(name, { notify: true });
+  for (const name of ['order', 'ship']) await boss.createQueue(name, { notify });
   if (orders.length > 0) await boss.insert('order', orders.map(toJob));
   await boss.stop({ graceful: false });
   await analyze(db, schema);
@@ -20,7 +20,7 @@ export function analyze(db, schema) {
 
 export async function startOrders({ db, database, schema, accept, settings }) {
   const { batchSize, localConcurrency, transactional = false } = settings;
-  const boss = await connect(database, schema);
+  const boss = await connect(database, schema, batchSize === 1 && freshStatistics);
   const handleTogether = async (jobs, tx) => {
     const orders = jobs.map(({ data }) => data);
     await insertOrders({ query: (...args) => tx.executeSql(...args) }, orders, `${schema}.orders`);
@@ -53,9 +53,10 @@ const withoutDelay = {
   notifyPollingIntervalSeconds: 0.5,
 };
 
-/** `burstWhenReadyExceeds` reads the queue's statistics, which by default are a minute old. */
-function connect({ url }, schema) {
-  const statistics = { superviseIntervalSeconds: 1, monitorIntervalSeconds: 1, queueCacheIntervalSeconds: 1 };
+/** Without batches only `burstWhenReadyExceeds` applies. It reads the queue's statistics, which by default are a minute old. */
+const freshStatistics = { superviseIntervalSeconds: 1, monitorIntervalSeconds: 1, queueCacheIntervalSeconds: 1 };
+
+function connect({ url }, schema, statistics) {
   const options = { connectionString: url, schema: `${schema}_queue`, max: 12, useListenNotify: true, schedule: false };
   return new PgBoss({ ...options, ...statistics }).on('error', console.error).start();
 }

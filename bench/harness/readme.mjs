@@ -16,6 +16,7 @@ const headlines = [
     'jetstream/service/loopback/pg-default',
   ],
   ['… events/s, database 1 ms away', 'perSecond', 'job-queues/remote/per-job'],
+  ['… p99 latency under load', 'p99Ms', 'job-queues/loopback/per-job', 'jetstream/service/loopback/pg-default'],
   ['… latency when idle', 'p50Ms', 'job-queues/idle-latency'],
   ['batches of 100: events/s', 'perSecond', 'job-queues/loopback/batched'],
 ];
