@@ -1,5 +1,4 @@
 // @module-tag weekly
-import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { listenerFor } from '../../support/contract.js';
@@ -7,26 +6,14 @@ import { runCommand, startCommand } from '../../support/run-command.js';
 import { eventually } from '../../support/wait.js';
 import { readTable, startSystem } from './fixture.js';
 
-const page = readFileSync(new URL('../../../docs/stan/migrating-to-jetstream.md', import.meta.url), 'utf8');
-
-/** The list item for a broker, as a row of the permission tables. */
-function readRow(broker: string): string[] {
-  const item = new RegExp(`^- ${broker}: publish (.*?);\\s+subscribe\\s+(.*?\`)\\.\\s`, 'ms').exec(page);
-  expect(item, broker).not.toBeNull();
-  const [, publish = '', subscribe = ''] = item!;
-  return [broker, publish.replace(/your\s+channel\s+names/, '`<events>`'), subscribe];
-}
+const [onStan, onJetStream] = readTable('Permissions for `migrate`');
 
 it.each([undefined, 'local', 'remote'] as const)(
-  'every step of migrate works with the permissions of its page (JetStream domain: %s)',
+  'every step of migrate works with the documented permissions (JetStream domain: %s)',
   async (location) => {
     const [stan, nats] = await Promise.all([
-      startSystem('stan', { shop: readTable('Permissions on NATS Streaming'), mover: [readRow('STAN')] }),
-      startSystem(
-        'jetstream',
-        { shop: readTable('Permissions of every service'), mover: [readRow('JetStream')] },
-        location,
-      ),
+      startSystem('stan', { shop: readTable('Permissions on NATS Streaming'), mover: [onStan] }),
+      startSystem('jetstream', { shop: readTable('Permissions of every service'), mover: [onJetStream] }, location),
     ]);
     const withLogin = (url: string) => url.replace('//', '//mover:secret@');
     const { url, clusterId, monitoringUrl } = stan.server;
