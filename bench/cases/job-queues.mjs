@@ -43,13 +43,13 @@ const skip = () => (parseInt(process.versions.node, 10) >= 22 ? undefined : 'the
 
 export default [
   compare('loopback/per-job', 'one transaction per event, on loopback', 'perJob', 160, {
-    perSecond: { atLeast: 0.85, aim: { atLeast: 1.25 } },
+    perSecond: { atLeast: 0.95, aim: { atLeast: 1.25 } },
     nodeCpuMicros: { atMost: 1.8, aim: { atMost: 1.2 } },
     databaseCpuMicros: { atMost: 0.65 },
     totalCpuMicros: {},
     p99Ms: {},
   }),
-  compare('remote/per-job', 'the same, database 1 ms away', 'perJob', 190, { perSecond: { atLeast: 0.85 } }),
+  compare('remote/per-job', 'the same, database 1 ms away', 'perJob', 190, { perSecond: { atLeast: 0.95 } }),
   compare('loopback/batched', 'batches of 100, on loopback', 'batched', 100, {
     perSecond: { atLeast: 0.33 },
     totalCpuMicros: {},
