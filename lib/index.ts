@@ -38,7 +38,7 @@ export type { StanServiceAsyncOptions } from './nest/stan.module.js';
 export { ClientStan } from './nest/client-stan.js';
 export { StanRecord, StanRecordBuilder } from './core/publishing/outgoing-event.js';
 export type { StanSendOptions } from './nest/requests/send-request.js';
-export type { PublishErrorEvent, StanClientEvents } from './nest/events/client-events.js';
+export type { PublishErrorEvent, StanClientEvents } from './nest/listeners/client-events.js';
 export { InjectStanClient, StanModule, getStanClientToken } from './nest/stan.module.js';
 export type {
   StanModuleAsyncOptions,
@@ -135,7 +135,7 @@ export type { StanPublishContract, StanPublishOptions, PublishReceipt } from './
 
 // Events and status
 export type { StanStatus } from './core/driver/driver.js';
-export type { StanConnectionEvent, StanServerEvents } from './nest/events/event-hub.js';
+export type { StanConnectionEvent, StanServerEvents } from './nest/listeners/event-hub.js';
 export type {
   AckWaitNearEvent,
   AfterFailure,

@@ -1,6 +1,6 @@
 import { readRequest, toStored } from '../admin/shared/channel-reader.js';
 import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
-import { HandledMemory } from '../core/delivery/handled-memory.js';
+import { HandledMemory } from '../core/delivery/positions/handled-memory.js';
 import type { DriverMessage } from '../core/driver/driver.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { StartAt } from '../core/options/subscription.js';

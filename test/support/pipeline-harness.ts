@@ -1,5 +1,6 @@
 import type { DeadLetter } from '../../lib/core/dead-letters/dead-letter.js';
-import type { DeliveryEvent, DeliveryPipelineSetup } from '../../lib/core/delivery/delivery-event.js';
+import type { DeliveryEvent } from '../../lib/core/delivery/delivery-event.js';
+import type { DeliveryPipelineSetup } from '../../lib/core/delivery/pipeline-setup.js';
 import { DeliveryPipeline } from '../../lib/core/delivery/delivery-pipeline.js';
 import type { Run } from '../../lib/core/delivery/run.js';
 import type { Limit } from '../../lib/core/limits/limit.js';

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { types } from 'node:util';
 
-import { tryInspect } from '../delivery/classify-failure.js';
+import { tryInspect } from '../delivery/failures/classify-failure.js';
 
 /**
  * Finds the class instances that a failed write has changed, such as an entity that now believes it is saved. A handler may

@@ -7,21 +7,16 @@ import { describeError, isError } from '../errors/describe.js';
 import { InvalidPayloadError } from '../errors/publish.js';
 import { isStoreUnavailable } from '../errors/stores-and-tools.js';
 import { shortenMessage } from '../util/format.js';
-import type { AckWaitPolicy } from './ack-wait-policy.js';
-import { classifyFailure } from './classify-failure.js';
-import type { ClassifiedFailure, Thrown } from './classify-failure.js';
-import type {
-  AfterFailure,
-  DeliveryEvent,
-  DeliveryPipelineSetup,
-  DeliverySkippedEvent,
-  HandlerErrorEvent,
-} from './delivery-event.js';
-import { getMessageAttributes } from './delivery-event.js';
+import type { AckWaitPolicy } from './ack-waits/ack-wait-policy.js';
+import { classifyFailure } from './failures/classify-failure.js';
+import type { ClassifiedFailure, Thrown } from './failures/classify-failure.js';
+import type { AfterFailure, DeliveryEvent, DeliverySkippedEvent, HandlerErrorEvent } from './delivery-event.js';
+import type { DeliveryPipelineSetup } from './pipeline-setup.js';
+import { getMessageAttributes } from './pipeline-setup.js';
 import { FailurePolicy } from './failure-policy.js';
 import type { FailureDecision } from './failure-policy.js';
-import { OutageDetector } from './outage-detector.js';
-import type { FailureTally } from './outage-detector.js';
+import { OutageDetector } from './failures/outage-detector.js';
+import type { FailureTally } from './failures/outage-detector.js';
 import type { Run } from './run.js';
 import type { Failure, TrackedEvent } from './tracked-event.js';
 

@@ -4,8 +4,8 @@ import { NewerEventVersionError } from '../errors/delivery.js';
 import { isError, ignoreRejection } from '../errors/describe.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import { backoffDelayMs } from '../util/backoff.js';
-import { tryInspect, classifyFailure } from './classify-failure.js';
-import type { FailureClassifier, Thrown } from './classify-failure.js';
+import { tryInspect, classifyFailure } from './failures/classify-failure.js';
+import type { FailureClassifier, Thrown } from './failures/classify-failure.js';
 
 /** Decides what follows a failure: another run here, the dead-letter subject, or the server's redelivery. */
 export class FailurePolicy {

@@ -5,7 +5,7 @@ import { isError } from '../errors/describe.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import type { Clock } from '../util/clock.js';
 import { retainShape } from '../util/kept-shapes.js';
-import { tryInspect } from './classify-failure.js';
+import { tryInspect } from './failures/classify-failure.js';
 import { delivered } from './sources.js';
 import type { Source } from './sources.js';
 import { TrackedEvent } from './tracked-event.js';

@@ -4,7 +4,7 @@ import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { stalledForMs } from '../reports/problems.js';
 import type { Stall } from '../reports/problems.js';
 import { realTimeOf } from '../util/clock.js';
-import type { DeliveryPipelineSetup } from './delivery-event.js';
+import type { DeliveryPipelineSetup } from './pipeline-setup.js';
 import type { EventTable, FailedEvent } from './event-table.js';
 import type { Run } from './run.js';
 import type { Runner } from './runner.js';

@@ -1,6 +1,6 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { StoredRetry } from '../driver/waiting-stream.js';
-import type { FailureTally } from './outage-detector.js';
+import type { FailureTally } from './failures/outage-detector.js';
 import type { PendingMessage, Source } from './sources.js';
 
 /**

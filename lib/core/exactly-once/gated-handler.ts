@@ -1,8 +1,8 @@
 import type { DeadLetter } from '../dead-letters/dead-letter.js';
-import { tryInspect } from '../delivery/classify-failure.js';
-import type { FailureClassifier } from '../delivery/classify-failure.js';
+import { tryInspect } from '../delivery/failures/classify-failure.js';
+import type { FailureClassifier } from '../delivery/failures/classify-failure.js';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
-import { callWithPayload, keyExpected, toKey, unusableKey } from '../delivery/lane-reader.js';
+import { callWithPayload, keyExpected, toKey, unusableKey } from '../delivery/ordering/lane-reader.js';
 import type { HandlerDelivery } from '../delivery/run.js';
 import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';

@@ -1,6 +1,6 @@
 import { RpcException } from '@nestjs/microservices';
 
-import type { FailureClassifier } from '../../core/delivery/classify-failure.js';
+import type { FailureClassifier } from '../../core/delivery/failures/classify-failure.js';
 import { hasBrand, setBrand } from '../../core/errors/base.js';
 import { MissingEventIdError, UnusableKeyError } from '../../core/errors/delivery.js';
 import { describeValue, isError } from '../../core/errors/describe.js';

@@ -1,4 +1,4 @@
-import type { ThrottleStart } from '../../core/delivery/delivery-event.js';
+import type { ThrottleStart } from '../../core/delivery/pipeline-setup.js';
 import type { HandlerStall } from '../../core/delivery/stall-detector.js';
 import { describeValue, errorText } from '../../core/errors/describe.js';
 import type { ReportedThrottle } from '../../core/instances/instance-query.js';

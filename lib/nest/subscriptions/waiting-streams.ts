@@ -1,6 +1,6 @@
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
-import type { DeliveryPipelineSetup } from '../../core/delivery/delivery-event.js';
-import { RetryRecords } from '../../core/delivery/retry-records.js';
+import type { DeliveryPipelineSetup } from '../../core/delivery/pipeline-setup.js';
+import { RetryRecords } from '../../core/delivery/ack-waits/retry-records.js';
 import type { WaitingStream } from '../../core/driver/waiting-stream.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { errorText } from '../../core/errors/describe.js';

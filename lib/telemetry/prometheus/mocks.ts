@@ -1,5 +1,5 @@
 /* A test may replace a server, a client or an outbox with a mock, which has only their public members. */
-import { tryInspect } from '../../core/delivery/classify-failure.js';
+import { tryInspect } from '../../core/delivery/failures/classify-failure.js';
 import type { Problem } from '../../core/reports/problems.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';

@@ -16,7 +16,7 @@ import {
 } from 'nestjs-stan';
 import { firstValueFrom, lastValueFrom, map, toArray } from 'rxjs';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { PublishErrorEvent } from '../../../lib/nest/events/client-events.js';
+import type { PublishErrorEvent } from '../../../lib/nest/listeners/client-events.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { FakeDriverOptions } from '../../support/fake-driver.js';
 import { FakeDriver } from '../../support/fake-driver.js';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { getMessageAttributes } from '../../../../lib/core/delivery/delivery-event.js';
+import { getMessageAttributes } from '../../../../lib/core/delivery/pipeline-setup.js';
 import { makeMessage } from '../../../support/pipeline-harness.js';
 
 it.each([{}, { pattern: 'ticket.*' }, { traceId: 'abc' }])(

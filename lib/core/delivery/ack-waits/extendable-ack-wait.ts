@@ -1,0 +1,239 @@
+import type { DriverMessage, ReleasedEvent } from '../../driver/driver.js';
+import type { LimitChain } from '../../limits/limit-chain.js';
+import { isOneAtATimeMember } from '../../options/shared-group.js';
+import { PeriodicTask } from '../../util/periodic-task.js';
+import { AckWaitPolicy } from './ack-wait-policy.js';
+import type { Redelivery } from './ack-wait-policy.js';
+import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
+import type { EventTable } from '../event-table.js';
+import { maySendBack } from '../ordering/key-queues.js';
+import type { RecordedFailure } from './retry-records.js';
+import type { TrackedEvent } from '../tracked-event.js';
+
+/**
+ * The policy for a broker with in-progress acks and naks.
+ *
+ * An event that waits for a slot is normally shared by letting its ack wait run out. If it returns here, it has kept its
+ * position. There are two exceptions:
+ * - With `perKey` it is nakked, since it would otherwise block the queue of its key.
+ * - A long job without retry records would use up `maxDeliveries` that way. So it is extended until another instance has
+ *   a free slot, and then released, together with the count of its deliveries that were no failures.
+ */
+export class ExtendableAckWait extends AckWaitPolicy {
+  /** A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. */
+  private readonly keepsRuns: boolean;
+  private readonly extensions: PeriodicTask;
+  /** The events that the last round of extensions has left out. */
+  private unextended: ReadonlySet<TrackedEvent> = new Set();
+  /** What other instances have released, by sequence, oldest first. */
+  private readonly released = new Map<number, ReleasedEvent>();
+
+  constructor(
+    setup: DeliveryPipelineSetup,
+    private readonly table: EventTable,
+    private readonly getBacklog: () => Backlog,
+  ) {
+    super(setup);
+    const { options, clock, allowsLongRuns = false, isCronJob = false } = setup;
+    const { timeoutMs, backoffMs, singleActive, ackWaitMs } = options;
+    this.keepsRuns = allowsLongRuns || isCronJob || (timeoutMs ?? backoffMs ?? singleActive) !== undefined;
+    const isPunctual = timeoutMs !== undefined;
+    const intervalMs = Math.min(ackWaitMs / extensionsPerAckWait, isPunctual ? maxIntervalMs : Infinity);
+    this.extensions = new PeriodicTask({ clock, intervalMs, isPunctual, run: () => this.extendAll() });
+  }
+
+  /** The queue of a key may outlast the ack wait, like a rate limit. */
+  isExtending(): boolean {
+    return this.keepsRuns || this.setup.options.perKey !== undefined || this.getBacklog().limits.mayOutlastAckWait;
+  }
+
+  override countEarlierFailures(event: TrackedEvent): number {
+    return this.setup.retryRecords?.countFailures(event) ?? super.countEarlierFailures(event);
+  }
+
+  /** A short delay is spent here, since the server would count a delivery for each. Only memory limits that. */
+  holdDeferred({ message }: TrackedEvent, heldCount: number): boolean {
+    const { maxInFlight } = this.setup.options;
+    if (message.releaseCredit === undefined || !this.isShared || maxInFlight === 1) return true;
+    if (heldCount >= maxInFlight * maxHeldWindows) return false;
+    message.releaseCredit();
+    return true;
+  }
+
+  leaveFailed({ message }: TrackedEvent, delayMs: number | undefined): Redelivery {
+    const { options } = this.setup;
+    // The failed events of one key must not fill the window while their ack wait runs.
+    const nakMs = delayMs ?? (options.perKey === undefined ? undefined : options.ackWaitMs);
+    // A nak releases credit, which would let the next event overtake this one.
+    const keepsOrder = delayMs !== undefined && isOneAtATimeMember(options);
+    const isNakked = nakMs !== undefined && !keepsOrder && message.retryAfter?.(nakMs) === true;
+    // Outside of a queue group, and with `singleActive`, the server's own limit counts nakked events too.
+    return { isDelayedByServer: isNakked, holdsCredit: !isNakked || !this.isShared };
+  }
+
+  override arrived(event: TrackedEvent): void {
+    if (this.released.size === 0) return;
+    const { sequence, timestampNs } = event.message;
+    const released = this.released.get(sequence);
+    this.released.delete(sequence);
+    if (released?.timestampNs === timestampNs) event.discountUpTo(released.renewals);
+  }
+
+  override entered(event: TrackedEvent): void {
+    if (this.needsExtending(event)) this.extensions.start();
+  }
+
+  override started(event: TrackedEvent, nowMs: number): void {
+    const { pending } = event;
+    const hasWaited = event.ackWaitLeftMs(nowMs) < this.setup.options.ackWaitMs - this.marginMs / 2;
+    if (hasWaited && this.isShared && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
+  }
+
+  override recordFailure(event: TrackedEvent, failure: RecordedFailure): Promise<void> | undefined {
+    return event.source.kind === 'delivered' ? this.setup.retryRecords?.save(event, failure) : undefined;
+  }
+
+  override interrupted({ message }: TrackedEvent): void {
+    if (this.isShared) message.retryAfter?.(0);
+  }
+
+  /** A delayed nak would have avoided this delivery, so it must not use up `maxDeliveries`. */
+  override cameEarly(event: TrackedEvent): void {
+    event.discount();
+  }
+
+  override release(messages: readonly DriverMessage[]): void {
+    for (const message of messages) message.release?.();
+  }
+
+  override releasedByPeer(events: readonly ReleasedEvent[]): void {
+    for (const event of events) this.released.set(event.sequence, event);
+    // Most of them are delivered to other instances, and so are never removed.
+    for (const sequence of this.released.keys()) {
+      if (this.released.size <= maxReleased) return;
+      this.released.delete(sequence);
+    }
+  }
+
+  /** The events that are waiting may have little of their ack wait left. */
+  override throttled(): void {
+    if (this.extensions.isStarted || !this.isExtending()) return;
+    this.unextended = new Set(this.table.listHere().filter(({ state }) => state !== 'running'));
+    this.extensions.start();
+    void this.extensions.runNow();
+  }
+
+  /** It takes most of an ack wait to notice that a connection is silent, so the next round would be too late. */
+  override reconnected(): void {
+    void this.extensions.runNow();
+  }
+
+  override close(): void {
+    this.extensions.stop();
+  }
+
+  protected getRequiredMs(event: TrackedEvent, nowMs: number): number {
+    const { ackWaitMs, singleActive } = this.setup.options;
+    // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
+    if (singleActive === true) return ackWaitMs / extensionsPerAckWait;
+    const isExtended = this.isExtending() && !this.unextended.has(event);
+    // The in-progress ack of `started()` has to reach the server in time.
+    return !this.isShared || isExtended || this.isTimelyRetry(event, nowMs) ? 0 : this.marginMs;
+  }
+
+  private needsExtending(event: TrackedEvent): boolean {
+    return !event.isSettled() && this.isExtending() && event.pending?.message.extend !== undefined;
+  }
+
+  private extendAll(): void {
+    const shared = this.shareBacklog();
+    const nowMs = this.setup.clock.nowMs();
+    // The server confirms an in-progress ack even if it has just given the event to another member.
+    const isTooLate = (event: TrackedEvent): boolean => event.state !== 'running' && !this.isHeld(event);
+    this.unextended = new Set([...shared, ...[...this.unextended].filter((event) => event.isHere && isTooLate(event))]);
+    const open = this.table.listHere().filter((event) => this.needsExtending(event));
+    if (open.length === 0) this.extensions.stop();
+    for (const event of open) {
+      const { pending } = event;
+      // Once its ack wait is over, another member may have the event.
+      if (pending === undefined || pending.ackDeadlineMs <= nowMs || this.unextended.has(event)) continue;
+      void pending.message.extend?.().then((isExtended) => isExtended && pending.extended(nowMs));
+    }
+  }
+
+  /** Returns the events whose ack wait should run out. */
+  private shareBacklog(): readonly TrackedEvent[] {
+    const { options, retryRecords } = this.setup;
+    if (!this.isShared || this.waitsForLongLimit()) return [];
+    if (this.keepsRuns && retryRecords === undefined) void this.releaseToIdlePeer();
+    else if (options.perKey === undefined) return this.getBacklog().listReady();
+    else this.sendBack(this.listOverdue());
+    return [];
+  }
+
+  /** Whether the ready events wait for a limit that may outlast their ack wait, rather than for a slot. */
+  private waitsForLongLimit(): boolean {
+    const backlog = this.getBacklog();
+    const { isThrottled, next } = backlog.limits;
+    const hasSlot = backlog.runningCount() < this.setup.options.concurrency;
+    return isThrottled || (hasSlot && next?.mayOutlastAckWait === true && backlog.listReady().length > 0);
+  }
+
+  private async releaseToIdlePeer(): Promise<void> {
+    const peers = this.setup.getPeers?.();
+    if (peers === undefined || this.listOverdue().length === 0 || !(await peers.hasIdleMember())) return;
+    const events = this.waitsForLongLimit() ? [] : this.listOverdue();
+    if (events.length === 0) return;
+    // The delivery that ends now has run no handler either.
+    peers.announceRelease(
+      events.map(({ message: { sequence, timestampNs }, renewals }) => ({
+        sequence,
+        timestampNs,
+        renewals: renewals + 1,
+      })),
+    );
+    this.sendBack(events);
+  }
+
+  /** Once the ack wait of an event is over, a nak could take it from another instance. */
+  private listOverdue(): TrackedEvent[] {
+    const { options, clock } = this.setup;
+    const nowMs = clock.nowMs();
+    const isOverdue = (event: TrackedEvent): boolean =>
+      maySendBack(event) && nowMs - event.arrivedAtMs > options.ackWaitMs / 2 && event.ackWaitLeftMs(nowMs) > 0;
+    return this.getBacklog().listWaitingForSlot().filter(isOverdue);
+  }
+
+  /** The server redelivers in the order of the naks, so each lane and key keeps its order. */
+  private sendBack(events: readonly TrackedEvent[]): void {
+    if (events.length === 0) return;
+    this.release(events.map(({ message }) => message));
+    this.getBacklog().remove(events);
+  }
+}
+
+/** The part of the scheduler that the policy needs. */
+export interface Backlog {
+  readonly limits: Pick<LimitChain, 'mayOutlastAckWait' | 'isThrottled' | 'next'>;
+  runningCount(): number;
+  /** The events whose lane or key allows them to start, in order. */
+  listReady(): TrackedEvent[];
+  /** The ready events, followed by the events that wait behind them in their lane, or for a slot of their key. */
+  listWaitingForSlot(): TrackedEvent[];
+  /** Ends the deliveries of waiting events that were nakked. */
+  remove(events: readonly TrackedEvent[]): void;
+}
+
+/** Three extensions per ack wait tolerate the loss of two. */
+const extensionsPerAckWait = 3;
+
+/**
+ * With `timeoutMs`, the longest time between extensions. By default it takes up to 20 s to notice a silent connection, which
+ * leaves 5 s of the ack wait to reconnect. A deploy may also shorten the ack wait of a running job.
+ */
+const maxIntervalMs = 5_000;
+
+/** How many deferred events wait in the process, as a multiple of `maxInFlight`. Further ones wait on the server. */
+const maxHeldWindows = 16;
+
+const maxReleased = 10_000;

@@ -1,0 +1,112 @@
+import type { ResolvedSubscriptionOptions } from '../../options/subscription.js';
+import { isOutageError } from './outage-errors.js';
+
+/**
+ * Distinguishes a poison event from an outage of something that its handler depends on.
+ *
+ * An event past `maxDeliveries` is given up once three of its failures were its own. A failure is not its own if the
+ * handler deferred the event, or if no other event has succeeded since its previous failure and it looks like an outage:
+ * see `isOutageError()`, or three different events have failed since the last success.
+ */
+export class OutageDetector {
+  private successes = 0;
+  private recoveries = 0;
+  /** The events that have failed since the last success, including those given up. Holds at most three. */
+  private readonly failedSequences = new Set<number>();
+  private wasLastFailureOutage = false;
+  private consecutiveFailures = 0;
+  private lastFailureAtMs = -Infinity;
+  private consecutiveReports = 0;
+  private lastReportAtMs = -Infinity;
+  private readonly requiredOwnFailures: number;
+  private readonly outageThreshold: number;
+  private readonly recoveryThreshold: number;
+
+  constructor(
+    private readonly options: Pick<ResolvedSubscriptionOptions, 'maxDeliveries' | 'ackWaitMs' | 'isOutage'>,
+    private readonly now: () => number,
+  ) {
+    const { maxDeliveries = Infinity } = options;
+    this.requiredOwnFailures = Math.min(poisonOwnFailures, maxDeliveries);
+    this.outageThreshold = Math.max(outageEvents, Math.min(manyFailures, maxDeliveries));
+    this.recoveryThreshold = Math.max(2, maxDeliveries / 2);
+  }
+
+  /**
+   * Records a success. An event that succeeds after many failures shows that failing often does not mean poison, as
+   * behind a rate limit, so every event's count starts over.
+   */
+  succeeded(failedBefore = 0): void {
+    this.successes += 1;
+    if (failedBefore >= this.recoveryThreshold) this.recoveries += 1;
+    if (this.failedSequences.size > 0) this.failedSequences.clear();
+    this.consecutiveFailures = 0;
+    this.consecutiveReports = 0;
+  }
+
+  /** Records a failed run, and returns the event's updated tally. */
+  assess({ sequence, errors, isExempt }: FailedRun, tally: FailureTally | undefined): FailureTally {
+    const { successes, recoveries, failedSequences } = this;
+    if (failedSequences.size < outageEvents) failedSequences.add(sequence);
+    const previous = tally?.recoveries === recoveries ? tally : undefined;
+    const hasOtherSucceeded = previous !== undefined && successes > previous.successes;
+    const isOutage = (error: unknown): boolean => isOutageError(error, this.options.isOutage);
+    this.wasLastFailureOutage = !hasOtherSucceeded && (failedSequences.size >= outageEvents || errors.some(isOutage));
+    const isOwn = !isExempt && !this.wasLastFailureOutage;
+    return { successes, recoveries, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
+  }
+
+  /** Records that a failed event was left for redelivery. */
+  failed(): void {
+    this.consecutiveFailures += 1;
+    this.lastFailureAtMs = this.now();
+  }
+
+  /** Whether `maxDeliveries` applies to the event. */
+  isAtFault({ ownFailures }: FailureTally): boolean {
+    return ownFailures >= this.requiredOwnFailures;
+  }
+
+  /** Whether events keep failing and the last failure was treated as an outage. */
+  isOutage(): boolean {
+    return (
+      this.wasLastFailureOutage &&
+      this.consecutiveFailures >= this.outageThreshold &&
+      this.now() - this.lastFailureAtMs < this.options.ackWaitMs * 2
+    );
+  }
+
+  /** Throttles logging: after ten failures without a success, returns false only once per ack wait. */
+  isRepeated(): boolean {
+    this.consecutiveReports += 1;
+    if (this.consecutiveReports <= manyFailures) return false;
+    const now = this.now();
+    if (now - this.lastReportAtMs < this.options.ackWaitMs) return true;
+    this.lastReportAtMs = now;
+    return false;
+  }
+}
+
+interface FailedRun {
+  readonly sequence: number;
+  /** The error, and any that an exception filter or interceptor replaced. */
+  readonly errors: readonly unknown[];
+  /** True if the handler deferred the event, or never started because the event store is down. */
+  readonly isExempt: boolean;
+}
+
+/** Evidence that a failed event is poison. */
+export interface FailureTally {
+  readonly ownFailures: number;
+  /** The detector's counters at the event's last failure. */
+  readonly successes: number;
+  readonly recoveries: number;
+}
+
+/** More than one, since a dependency may come back for only a moment. */
+const poisonOwnFailures = 3;
+
+/** This many different events failing since the last success indicate an outage, whatever their errors are. */
+const outageEvents = 3;
+
+const manyFailures = 10;

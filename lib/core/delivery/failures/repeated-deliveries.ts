@@ -1,0 +1,68 @@
+import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
+import type { TrackedEvent } from '../tracked-event.js';
+
+/**
+ * Reports an event that is about to run after deliveries that this process cannot explain. A crash leaves no failure behind,
+ * so this is the only trace of the event that has caused it.
+ *
+ * Deploys and backlogs cause redeliveries too. So a crash is suspected from the third delivery only if the handler has no
+ * queue and no new event has come first. On STAN, where `doctor` cannot find the event, it is otherwise suspected from the fifth,
+ * until this process has survived such an event.
+ */
+export class RepeatedDeliveries {
+  private reportedCount = 0;
+  private hasRunNewEvent = false;
+  /** When this process first acked an event that had been delivered repeatedly. */
+  private firstAckedAtMs = Infinity;
+
+  constructor(
+    private readonly setup: Pick<
+      DeliveryPipelineSetup,
+      'options' | 'clock' | 'canExtendAckWait' | 'onRepeatedDelivery'
+    >,
+    private readonly canQueue: () => boolean,
+  ) {}
+
+  /** Call it before each run. */
+  starting(event: TrackedEvent): void {
+    if (event.source.kind !== 'delivered') return;
+    const { redeliveryCount } = event.message;
+    if (redeliveryCount === 0) this.hasRunNewEvent = true;
+    else if (redeliveryCount >= minRedeliveries) this.report(event);
+  }
+
+  /** Call it after each run. */
+  ended(event: TrackedEvent): void {
+    if (event.message.redeliveryCount >= minRedeliveries && event.source.kind === 'delivered' && event.isSettled())
+      this.firstAckedAtMs = Math.min(this.firstAckedAtMs, this.setup.clock.nowMs());
+  }
+
+  /** Limited to one window of events, as each restart begins the count anew. */
+  private report(event: TrackedEvent): void {
+    const { options, clock, canExtendAckWait = false } = this.setup;
+    const count = this.countUnexplained(event);
+    if (count < minRedeliveries || this.reportedCount >= options.maxInFlight) return;
+    this.reportedCount += 1;
+    const isFirstWork = !this.hasRunNewEvent && !this.canQueue();
+    const hasSurvived = clock.nowMs() - this.firstAckedAtMs >= survivalMs;
+    const isLooping = !canExtendAckWait && count >= manyRedeliveries && !hasSurvived;
+    this.setup.onRepeatedDelivery?.(event.message, isFirstWork || isLooping);
+  }
+
+  private countUnexplained({ message, tries, renewals, failure, unackedSinceMs, stored }: TrackedEvent): number {
+    const { perKey, backoffMs = [] } = this.setup.options;
+    const hasRunHere = tries > 1 || failure !== undefined || unackedSinceMs !== undefined;
+    // With `perKey`, any instance may have sent the event back. With `backoffMs`, it has usually failed in another one.
+    if (hasRunHere || perKey !== undefined || message.redeliveryCount <= backoffMs.length) return 0;
+    return message.redeliveryCount - Math.max(renewals, stored?.deliveries ?? 0);
+  }
+}
+
+/** One earlier delivery is normal after a restart or a reconnect. */
+const minRedeliveries = 2;
+
+/** A rolling deploy can hand an event over twice, after it has waited past one ack wait. */
+const manyRedeliveries = 4;
+
+/** An ack is lost if the process crashes right after it, so the same event may come first after each restart. */
+const survivalMs = 1_000;

@@ -1,0 +1,300 @@
+import { maxTimerMs } from '../../options/bounds.js';
+import { redeliveryDelayMs } from '../ack-waits/ack-wait-policy.js';
+import { LaneReader } from './lane-reader.js';
+import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
+import { redeliveryTimeoutMs } from '../tracked-event.js';
+import type { TrackedEvent } from '../tracked-event.js';
+
+/**
+ * Runs events with the same key one at a time, in stored order; different keys run in parallel. A failed event blocks
+ * its lane until it is settled or given up. A lane exists only while it has an event.
+ *
+ * Lanes are local to one subscription in one process. The server may redeliver a failed event to another member of the
+ * queue group, so its lane waits at most two ack waits for it. With `singleActive` it waits until the event is gone.
+ */
+export class Lanes {
+  readonly reader: LaneReader;
+  private readonly lanes = new Map<string, Lane>();
+  private readonly entries = new Map<TrackedEvent, LaneEntry>();
+  /** The data that was decoded to find the lane, until the first run takes it. */
+  private readonly reads = new Map<TrackedEvent, ReadDelivery>();
+
+  constructor(private readonly setup: LanesSetup) {
+    this.reader = new LaneReader(setup, (arrival, read) => this.enter(arrival, read));
+  }
+
+  /** How many keys have an event here, or an event that the server will send again. */
+  laneCount(): number {
+    return this.lanes.size;
+  }
+
+  /** Whether the event has a position in a lane, which it keeps across its deliveries. */
+  has(event: TrackedEvent): boolean {
+    return this.entries.has(event);
+  }
+
+  /** Whether later events wait behind it. */
+  isBlocking(event: TrackedEvent): boolean {
+    const entry = this.entries.get(event);
+    return entry?.next !== undefined && entry.previous === undefined;
+  }
+
+  /** The events that wait here behind an event of a lane, in order. */
+  listBehind(event: TrackedEvent): TrackedEvent[] {
+    const behind: TrackedEvent[] = [];
+    for (let entry = this.entries.get(event)?.next; entry !== undefined; entry = entry.next)
+      if (entry.event.isHere) behind.push(entry.event);
+    return behind;
+  }
+
+  /** The events that block their lane until they are redelivered. */
+  listAwaited(): TrackedEvent[] {
+    return [...this.entries.keys()].filter(({ isHere }) => !isHere);
+  }
+
+  /** Adds an event, which starts `afterMs` from now at the earliest. */
+  arrive(event: TrackedEvent, afterMs: number): void {
+    const notBeforeMs = this.setup.clock.nowMs() + afterMs;
+    const entry = this.entries.get(event);
+    if (entry === undefined) this.reader.arrive({ event, notBeforeMs });
+    else {
+      stopWaiting(entry);
+      entry.notBeforeMs = notBeforeMs;
+      this.arrived(entry);
+    }
+  }
+
+  /** The data for a run: decoded on arrival, and again for each further run. Throws if decoding failed. */
+  getData(event: TrackedEvent): unknown {
+    const read = this.reads.get(event);
+    if (read === undefined) return this.setup.decode(event.message);
+    this.reads.delete(event);
+    if (read.isRead) return read.decoded;
+    throw read.error;
+  }
+
+  /** An event has left this process. One that had its turn keeps the lane if it will be redelivered. */
+  left(event: TrackedEvent): void {
+    this.reads.delete(event);
+    this.reader.forget(event);
+    const entry = this.entries.get(event);
+    if (entry === undefined) return;
+    if (!entry.hasBegun || event.isSettled() || event.failure?.givenUp !== undefined) {
+      this.remove(event);
+      return;
+    }
+    entry.hasBegun = false;
+    if (hasExpired(event)) {
+      this.awaitExpired(entry);
+      return;
+    }
+    this.awaitFailed(entry);
+  }
+
+  /** An event's ack wait has restarted, which the head of a lane may be waiting for. */
+  renewed(event: TrackedEvent): void {
+    const entry = this.entries.get(event);
+    // The confirmation of an in-progress ack may arrive after the event has left.
+    if (entry === undefined || !event.isHere) return;
+    stopWaiting(entry);
+    this.arrived(entry);
+  }
+
+  /** Its lane stops waiting for an event. */
+  remove(event: TrackedEvent): void {
+    const entry = this.entries.get(event);
+    if (entry === undefined) return;
+    stopWaiting(entry);
+    this.entries.delete(event);
+    event.dropPayload();
+    const { lane, previous, next } = entry;
+    link(lane, previous, next);
+    if (previous === undefined) this.startHead(lane);
+  }
+
+  /** Drops everything; the server sends these events again. */
+  clear(): void {
+    this.reader.clear();
+    for (const entry of this.entries.values()) stopWaiting(entry);
+    this.lanes.clear();
+    this.entries.clear();
+    this.reads.clear();
+  }
+
+  private enter({ event, notBeforeMs }: Arrival, read: ReadDelivery): void {
+    this.reads.set(event, read);
+    if (read.lane !== undefined) this.insert(read.lane, event, notBeforeMs);
+    else if (this.setup.isInTime(event)) this.begin(event, notBeforeMs);
+    else this.setup.expire(event);
+  }
+
+  /** Inserts an event in stored order, but never ahead of one that is running or about to be retried. */
+  private insert(key: string, event: TrackedEvent, notBeforeMs: number): void {
+    const lane = this.lanes.get(key) ?? { key, head: undefined, tail: undefined, lastArrivalMs: -Infinity };
+    this.lanes.set(key, lane);
+    if (lane.head !== undefined) this.yieldTo(event, lane.head);
+    let previous = lane.tail;
+    while (previous?.hasBegun === false && byTime(previous.event, event) > 0) previous = previous.previous;
+    const next = previous === undefined ? lane.head : previous.next;
+    const entry = {
+      lane,
+      event,
+      notBeforeMs,
+      hasBegun: false,
+      previous,
+      next,
+      cancelTimeout: undefined,
+      timeoutAtMs: Infinity,
+    };
+    link(lane, previous, entry);
+    link(lane, entry, next);
+    this.entries.set(event, entry);
+    if (previous === undefined && next?.event.isHere === true) stopWaiting(next);
+    this.arrived(entry);
+  }
+
+  /** A head that still waits for its first slot makes way for an earlier event. */
+  private yieldTo(arrived: TrackedEvent, head: LaneEntry): void {
+    const { event } = head;
+    if (!head.hasBegun || event.state !== 'queued' || event.tries > 0 || byTime(event, arrived) <= 0) return;
+    head.hasBegun = false;
+    this.setup.withdraw(event);
+  }
+
+  private arrived({ lane, event }: LaneEntry): void {
+    if (event.source.kind === 'delivered') lane.lastArrivalMs = Math.max(lane.lastArrivalMs, event.arrivedAtMs);
+    this.startHead(lane);
+  }
+
+  private startHead({ key, head }: Lane): void {
+    if (head === undefined) this.lanes.delete(key);
+    else if (head.hasBegun) return;
+    else if (head.event.isHere && this.setup.isInTime(head.event)) {
+      stopWaiting(head);
+      head.hasBegun = true;
+      this.begin(head.event, head.notBeforeMs);
+    } else if (hasExpired(head.event)) this.awaitExpired(head);
+  }
+
+  /**
+   * A member of a shared group pulls only while it has room, which the events behind a failed one may have taken. So before
+   * the lane gives up, it pulls once more; the server sends redeliveries before new events.
+   */
+  private awaitFailed(entry: LaneEntry): void {
+    const { clock, ackWaitMs, isSharedGroup } = this.setup;
+    const { event } = entry;
+    const timeoutMs = Math.min(redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs), maxTimerMs);
+    const giveUp = (): void => this.remove(event);
+    if (!isSharedGroup || event.message.pullRedelivery === undefined) {
+      this.giveUpAfter(entry, timeoutMs, giveUp);
+      return;
+    }
+    const leadMs = Math.min(ackWaitMs, timeoutMs) / 2;
+    entry.cancelTimeout = clock.after(timeoutMs - leadMs, () => {
+      this.giveUpAfter(entry, leadMs, giveUp);
+      if (this.isBlocking(event)) event.message.pullRedelivery?.();
+    });
+  }
+
+  /**
+   * The server redelivers the event when its ack wait ends, here or to another member. It sends that before later events,
+   * so if another event of the lane has arrived since, this one has gone elsewhere. Otherwise the connection may be down.
+   */
+  private awaitExpired(entry: LaneEntry): void {
+    const { clock, ackWaitMs, isSharedGroup, expire } = this.setup;
+    const { event, lane } = entry;
+    const nowMs = clock.nowMs();
+    const deadlineMs = event.pending?.ackDeadlineMs ?? nowMs;
+    const isOvertaken =
+      isSharedGroup && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
+    const timeoutAtMs = deadlineMs + (isOvertaken ? Math.min(redeliveryDelayMs, ackWaitMs) : ackWaitMs);
+    if (timeoutAtMs >= entry.timeoutAtMs) return;
+    stopWaiting(entry);
+    entry.timeoutAtMs = timeoutAtMs;
+    const timeoutMs = Math.min(Math.max(0, timeoutAtMs - nowMs), maxTimerMs);
+    this.giveUpAfter(entry, timeoutMs, () => (event.isHere ? expire(event) : this.remove(event)));
+  }
+
+  private begin(event: TrackedEvent, notBeforeMs: number): void {
+    this.setup.begin(event, Math.max(0, notBeforeMs - this.setup.clock.nowMs()));
+  }
+
+  /** With `singleActive` no other member has the event, and an election can delay its redelivery for any length of time. */
+  private giveUpAfter(entry: LaneEntry, timeoutMs: number, giveUp: () => void): void {
+    const { clock, ackWaitMs } = this.setup;
+    const { event } = entry;
+    const cancel = clock.after(timeoutMs, () => {
+      const check = event.message.mayBeRedelivered?.();
+      if (check === undefined) giveUp();
+      void check?.then((mayBeRedelivered) => {
+        if (entry.cancelTimeout !== cancel) return;
+        if (!mayBeRedelivered) giveUp();
+        else {
+          // Health reports a blocked lane only while its failed event is expected.
+          event.expectRedelivery(clock.nowMs(), 0);
+          this.giveUpAfter(entry, ackWaitMs, giveUp);
+        }
+      });
+    });
+    entry.cancelTimeout = cancel;
+  }
+}
+
+interface LanesSetup extends LaneReaderSetup {
+  readonly isSharedGroup: boolean;
+  /** Whether enough ack wait is left to start an event. */
+  readonly isInTime: (event: TrackedEvent) => boolean;
+  /** Queues an event for a slot, after a delay. */
+  readonly begin: (event: TrackedEvent, afterMs: number) => void;
+  /** Takes an event out of the queue for a slot. */
+  readonly withdraw: (event: TrackedEvent) => void;
+  /** Drops an event that has waited past its ack wait and was not sent again. */
+  readonly expire: (event: TrackedEvent) => void;
+}
+
+/** The events of one key, in stored order. Only the head may run. */
+interface Lane {
+  readonly key: string;
+  head: LaneEntry | undefined;
+  tail: LaneEntry | undefined;
+  /** When the server last delivered one of them. */
+  lastArrivalMs: number;
+}
+
+interface LaneEntry {
+  readonly lane: Lane;
+  readonly event: TrackedEvent;
+  /** The earliest time for its start, by the delivery clock. */
+  notBeforeMs: number;
+  /** Whether its current delivery was passed to the scheduler. */
+  hasBegun: boolean;
+  previous: LaneEntry | undefined;
+  next: LaneEntry | undefined;
+  /** Set while the lane waits for its redelivery. */
+  cancelTimeout: (() => void) | undefined;
+  /** When the wait for an expired event ends. */
+  timeoutAtMs: number;
+}
+
+/** For an event that cannot start: whether it waits for a redelivery without having run in its last delivery. */
+function hasExpired({ tries, pending }: TrackedEvent): boolean {
+  return tries === 0 && pending !== undefined;
+}
+
+function link(lane: Lane, first: LaneEntry | undefined, second: LaneEntry | undefined): void {
+  if (first === undefined) lane.head = second;
+  else first.next = second;
+  if (second === undefined) lane.tail = first;
+  else second.previous = first;
+}
+
+function stopWaiting(entry: LaneEntry): void {
+  entry.cancelTimeout?.();
+  entry.cancelTimeout = undefined;
+  entry.timeoutAtMs = Infinity;
+}
+
+/** Compares timestamps first, because a server that lost its store gives low sequences to newer events. */
+export function byTime({ message: one }: TrackedEvent, { message: other }: TrackedEvent): number {
+  return one.timestampNs - other.timestampNs || one.sequence - other.sequence;
+}
