@@ -57,10 +57,10 @@ import { OwnStreams } from './own-streams.js';
 import { JetStreamPublisher } from './publishing/jetstream-publisher.js';
 import { SubjectMappings } from './publishing/subject-mappings.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
+import type { ConsumerAdvisory } from './reading/consumer-binding.js';
 import { findDurableProblem } from './reading/durable-problem.js';
 import { GroupPresence } from './reading/group-presence.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
-import type { ConsumerAdvisory } from './reading/jetstream-subscription.js';
 import { StreamIndex } from './reading/stream-index.js';
 import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
 
@@ -417,7 +417,7 @@ export class JetStreamDriver implements Driver {
       const callback = (error: Error | null, message: NatsMessage): void => {
         const advisory = error === null ? parseJsonObject<ConsumerAdvisory>(message) : undefined;
         if (advisory !== undefined)
-          for (const subscription of this.subscriptions.all) subscription.onAdvisory(advisory);
+          for (const subscription of this.subscriptions.all) subscription.binding.onAdvisory(advisory);
       };
       this.advisorySubscriptions.set(subject, this.connection.subscribe(subject, { callback }));
     }

@@ -33,7 +33,7 @@ export class AttachedSubscriptions {
       intervalMs: heartbeatMs,
       keepsProcessAlive: true,
       run: () => {
-        for (const subscription of this.subscriptions) subscription.checkLiveness();
+        for (const subscription of this.subscriptions) subscription.binding.checkLiveness();
       },
     });
   }

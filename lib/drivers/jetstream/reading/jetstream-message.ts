@@ -5,10 +5,7 @@ import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { NatsMessage } from '../connection/vendor-internals.js';
 import { readTtlMs, toHeaderText } from '../nats-headers.js';
 
-export interface MessageOrigin {
-  readonly subject: string;
-  /** The clock of `arrivedAtMs`. */
-  nowMs(): number;
+export interface MessageAcks {
   /** Acks a delivery; returns false if the subscription has ended. Never throws. */
   ack(message: JetStreamMessage): boolean;
   /** Sends a nak or another response; returns false if the subscription has ended. Never throws. */
@@ -17,6 +14,13 @@ export interface MessageOrigin {
   extend(message: JetStreamMessage): Promise<boolean>;
   /** Like `extend()`, but returns only whether it was sent. */
   sendInProgress(message: JetStreamMessage): boolean;
+}
+
+export interface MessageOrigin {
+  readonly subject: string;
+  readonly acks: MessageAcks;
+  /** The clock of `arrivedAtMs`. */
+  nowMs(): number;
   releaseCredit(message: JetStreamMessage): void;
   /** Requests one event beyond `maxInFlight`. */
   pullExtra(): void;
@@ -110,11 +114,11 @@ export class JetStreamMessage implements DriverMessage {
   }
 
   ack(): boolean {
-    return this.origin.ack(this);
+    return this.origin.acks.ack(this);
   }
 
   restartAckWait(): boolean {
-    const isSent = this.origin.sendInProgress(this);
+    const isSent = this.origin.acks.sendInProgress(this);
     if (isSent) this.arrivedAtMs = this.origin.nowMs();
     return isSent;
   }
@@ -128,7 +132,7 @@ export class JetStreamMessage implements DriverMessage {
   }
 
   release(): boolean {
-    return this.isOpen && this.origin.respond(this, nakText);
+    return this.isOpen && this.origin.acks.respond(this, nakText);
   }
 
   isWantedAgain(): boolean {
@@ -136,12 +140,12 @@ export class JetStreamMessage implements DriverMessage {
   }
 
   retryAfter(ms: number): boolean {
-    return this.origin.respond(this, Buffer.from(`-NAK {"delay":${Math.round(ms * nsPerMs)}}`));
+    return this.origin.acks.respond(this, Buffer.from(`-NAK {"delay":${Math.round(ms * nsPerMs)}}`));
   }
 
   async extend(): Promise<boolean> {
     const sentAtMs = this.origin.nowMs();
-    const isExtended = await this.origin.extend(this);
+    const isExtended = await this.origin.acks.extend(this);
     if (isExtended) this.arrivedAtMs = sentAtMs;
     return isExtended;
   }

@@ -1,0 +1,114 @@
+import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
+import type { ConsumerInfo } from '../jetstream-api.js';
+import { AckConfirmations } from './ack-confirmations.js';
+import { ackText, nakText } from './jetstream-message.js';
+import type { JetStreamMessage, MessageAcks } from './jetstream-message.js';
+import type { PullRequests, RequestHost } from './pull-requests.js';
+
+const inProgressText = Buffer.from('+WPI');
+/** The limit of acks buffered while disconnected. Events beyond it are redelivered. */
+const maxBufferedAcks = 65_536;
+
+/** Sends the acks, naks and in-progress acks of one subscription. Acks and naks are buffered while disconnected. */
+export class AckSender implements MessageAcks {
+  private readonly confirmations: AckConfirmations;
+  private readonly bufferedAcks: [string, Uint8Array][] = [];
+  /** The messages that were extended in this tick, and the confirmation that they share. */
+  private extending: { readonly messages: JetStreamMessage[]; readonly confirmed: Promise<boolean> } | undefined;
+  private hasSentDelayedNak = false;
+  private isClosed = false;
+
+  constructor(
+    private readonly request: DriverSubscriptionRequest,
+    inboxName: string,
+    private readonly requests: PullRequests,
+    private readonly host: RequestHost,
+  ) {
+    this.confirmations = new AckConfirmations(request.subject, `${inboxName}.acks`, host);
+  }
+
+  get hasDeferred(): boolean {
+    return this.hasSentDelayedNak;
+  }
+
+  /** Sets the consumer that delivers from now on. */
+  follow(stream: string, consumer: ConsumerInfo): void {
+    this.confirmations.follow(stream, consumer);
+  }
+
+  ack(message: JetStreamMessage): boolean {
+    this.request.onAck?.(message.sequence);
+    if (!this.host.isReady() || this.isClosed) return this.respond(message, ackText);
+    const wire = this.host.wire();
+    // With `singleActive` a lost ack would break the order. Otherwise, a redelivery is the first sign of lost acks.
+    if (this.request.singleActive === true || (message.redelivered && this.confirmations.isIdle))
+      this.confirmations.ack(message);
+    else if (wire === undefined) return this.respond(message, ackText);
+    else wire.ack(message);
+    this.requests.settled(message);
+    return true;
+  }
+
+  respond(message: JetStreamMessage, text: Uint8Array): boolean {
+    if (this.isClosed) return false;
+    this.hasSentDelayedNak ||= text !== ackText && text !== nakText;
+    message.isNakked ||= text !== ackText;
+    const isSent = this.send(message.reply, text);
+    this.requests.settled(message);
+    return isSent;
+  }
+
+  extend(message: JetStreamMessage): Promise<boolean> {
+    if (!this.sendInProgress(message)) return Promise.resolve(false);
+    this.extending ??= { messages: [], confirmed: this.confirmExtensions() };
+    this.extending.messages.push(message);
+    return this.extending.confirmed;
+  }
+
+  sendInProgress({ reply, isNakked }: JetStreamMessage): boolean {
+    // It is never buffered: by the time it is sent, another member may have the event.
+    return !isNakked && !this.isClosed && this.host.isReady() && this.send(reply, inProgressText);
+  }
+
+  flushBufferedAcks(): void {
+    for (const [reply, text] of this.bufferedAcks.splice(0)) this.send(reply, text);
+  }
+
+  /** Naks the unacked events and returns their number. Nothing is sent afterwards. */
+  close(): number {
+    this.isClosed = true;
+    this.confirmations.close();
+    const unacked = this.requests.takeUnacked();
+    for (const { reply } of unacked) this.send(reply, nakText);
+    return unacked.length;
+  }
+
+  /** Repeats one in-progress ack as a request after all others of this tick. Its reply confirms them all. */
+  private async confirmExtensions(): Promise<boolean> {
+    await Promise.resolve();
+    const reply = this.extending?.messages.find(({ isNakked }) => !isNakked)?.reply;
+    this.extending = undefined;
+    if (reply === undefined) return false;
+    try {
+      await this.host.connection()?.request(reply, inProgressText, { timeout: this.request.ackWaitMs });
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  private send(reply: string, text: Uint8Array): boolean {
+    const connection = this.host.connection();
+    if (connection === undefined || !this.host.isReady()) {
+      // An ack stays valid after a reconnect, since it belongs to the consumer and not to the connection.
+      if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text]);
+      return true;
+    }
+    try {
+      connection.publish(reply, text);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+}
