@@ -7,7 +7,6 @@ import type { StartAt } from '../options/subscription.js';
 import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { realTimeOf } from '../util/clock.js';
 import { AckWaitMonitor } from './ack-waits/ack-wait-monitor.js';
-import type { AckWaitPolicy } from './ack-waits/ack-wait-policy.js';
 import { getMessageAttributes } from './pipeline-setup.js';
 import type { DeliverySkippedEvent } from './delivery-event.js';
 import type { DeliveryPipelineSetup } from './pipeline-setup.js';
@@ -31,7 +30,8 @@ export class DeliveryPipeline {
   private readonly setup: DeliveryPipelineSetup;
   private readonly table: EventTable;
   private readonly duplicates: DuplicateFilter;
-  private readonly policy: AckWaitPolicy;
+  /** The ack-wait policy, if the broker has in-progress acks and naks. */
+  private readonly extendable: ExtendableAckWait | undefined;
   private readonly monitor: AckWaitMonitor;
   private readonly scheduler: Scheduler;
   private readonly runner: Runner;
@@ -47,34 +47,37 @@ export class DeliveryPipeline {
     this.setup = setup;
     this.table = new EventTable(owner, clock, tableCapacity + options.maxInFlight);
     this.duplicates = new DuplicateFilter(options, clock);
-    this.policy =
+    const policy =
       setup.canExtendAckWait === true
         ? new ExtendableAckWait(setup, this.table, () => this.scheduler)
         : new FixedAckWait(setup);
-    this.monitor = new AckWaitMonitor(setup, this.policy);
-    this.scheduler = new Scheduler(setup, this.table, this.policy, {
+    this.extendable = policy instanceof ExtendableAckWait ? policy : undefined;
+    this.monitor = new AckWaitMonitor(setup, policy);
+    this.scheduler = new Scheduler(setup, this.table, policy, {
       lastArrivalMs: () => this.monitor.lastArrivalMs,
       runsHandler: ({ source, message }) =>
         source.kind !== 'delivered' || this.runner.findRequest(message) === undefined,
       decode: (message) => this.runner.inOwnContext(setup.decode, message),
+      onDequeued: (event, nowMs) => this.extendable?.restartAckWait(event, nowMs),
       run: (event) => this.runner.start(event),
       onExpired: (message) => this.skip(message, 'expired'),
     });
     const failures = new FailureHandler(
       setup,
-      this.policy,
+      policy,
       (event) => {
         this.table.remember(event);
         this.stalls.recordFailure(event);
       },
       (event, delayMs, error) => {
         this.scheduler.throttle(event, delayMs);
-        this.policy.throttled?.();
+        this.extendable?.onThrottle();
         setup.onThrottle?.({ sequence: event.message.sequence, key: event.key, delayMs, error });
       },
     );
     this.counts = failures.counts;
-    this.runner = new Runner(setup, this.scheduler, failures, this.policy, this.monitor);
+    const onSucceeded = policy instanceof FixedAckWait ? (tookMs: number) => policy.recordRunTime(tookMs) : undefined;
+    this.runner = new Runner(setup, this.scheduler, failures, policy, this.monitor, onSucceeded);
     this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }
 
@@ -192,9 +195,9 @@ export class DeliveryPipeline {
       const delayMs = known === undefined ? 0 : this.getDelayMs(known, message);
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
       const event = table.admit(message, delivered, this.monitor.arrivalMs());
-      this.policy.arrived?.(event);
+      this.extendable?.adoptRenewals(event);
       this.scheduler.enter(event, delayMs);
-      this.policy.entered?.(event);
+      this.extendable?.startExtending(event);
     }
   }
 
@@ -202,7 +205,7 @@ export class DeliveryPipeline {
   take(message: DriverMessage, source: Source): void {
     const event = this.table.admit(message, source, this.monitor.arrivalMs());
     this.scheduler.enter(event, 0);
-    this.policy.entered?.(event);
+    this.extendable?.startExtending(event);
   }
 
   /** See `Scheduler.pause()`. */
@@ -222,7 +225,8 @@ export class DeliveryPipeline {
 
   /** Releases events that have not started, so that the server sends them to the newly pinned member. */
   releaseWaiting(): void {
-    this.scheduler.releaseWaiting();
+    const messages = this.scheduler.removeWaiting();
+    this.extendable?.release(messages);
   }
 
   /** See `Scheduler.isIdle()`. */
@@ -232,12 +236,12 @@ export class DeliveryPipeline {
 
   /** See `GroupPeers.announceRelease()`. */
   releasedByPeer(events: readonly ReleasedEvent[]): void {
-    this.policy.releasedByPeer?.(events);
+    this.extendable?.onReleasedByPeer(events);
   }
 
   /** Call it when a lost connection is back. */
   reconnected(): void {
-    this.policy.reconnected?.();
+    this.extendable?.onReconnect();
   }
 
   /** Like `pause()`, but permanent. Parked and replayed events stay at their source. */
@@ -252,7 +256,7 @@ export class DeliveryPipeline {
 
   /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
   close(): void {
-    this.policy.close?.();
+    this.extendable?.close();
   }
 
   /** Resolves when no handler runs. */
@@ -275,7 +279,7 @@ export class DeliveryPipeline {
     return this.table.isDeferred(sequence);
   }
 
-  /** Returns a check of whether all events that are running or await a manual ack now have ceased to. */
+  /** Returns a function that reports whether the events that are now running or awaiting a manual ack have finished. */
   watchStarted(): () => boolean {
     const isStarted = ({ state }: TrackedEvent): boolean => state === 'running' || state === 'awaitingAck';
     let started = [...this.table.listHere(), ...this.table.listUnacked()].filter(isStarted);
@@ -296,7 +300,7 @@ export class DeliveryPipeline {
     if (failure.givenUp !== undefined) this.skip(message, 'givenUp', failure.givenUp);
     else if (leavesTimeToRun(delayMs, getConfiguredAckWaitMs(this.setup.options))) return delayMs;
     else {
-      this.policy.cameEarly?.(event);
+      this.extendable?.onEarlyRedelivery(event);
       this.skip(message, 'tooEarly');
     }
     event.expectRedelivery(nowMs);

@@ -71,7 +71,7 @@ export class FailureHandler {
     }
     if (run.abortedBy === 'shutdown') {
       // The transport has stopped waiting, so the failure is not the event's fault.
-      this.ackWaitPolicy.interrupted?.(event);
+      this.ackWaitPolicy.leaveInterrupted(event);
       this.reportInterrupted(run, error, toAfterFailure({ action: 'leave' }, event));
       return undefined;
     }
@@ -117,8 +117,8 @@ export class FailureHandler {
     const { event } = run;
     const { error, kind, deliveries, decision, tally, waivedBy } = failed;
     const notBeforeMs = this.notBeforeMs(decision);
-    if (decision.action !== 'deadLetter' && kind !== 'storeUnavailable') {
-      const recording = this.ackWaitPolicy.recordFailure?.(event, {
+    if (decision.action !== 'deadLetter' && kind !== 'storeUnavailable' && event.source.kind === 'delivered') {
+      const recording = this.setup.retryRecords?.save(event, {
         failures: waivedBy === undefined ? deliveries : deliveries - 1,
         error: summarize(error),
         version: run.versionName,

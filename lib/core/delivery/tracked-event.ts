@@ -314,6 +314,9 @@ export interface Failure {
   readonly tally: FailureTally | undefined;
 }
 
+/** How long after the end of the ack wait a redelivery may take to arrive. */
+export const redeliveryDelayMs = 500;
+
 /** After this long without a redelivery, another member must have an unacked event. */
 export function redeliveryTimeoutMs(ackWaitMs: number, deferMs = 0): number {
   return ackWaitMs * 2 + deferMs;

@@ -46,7 +46,7 @@ export class AckWaitMonitor {
     const nowMs = this.setup.clock.nowMs();
     const tookMs = ackWaitMs - event.ackWaitLeftMs(nowMs);
     if (tookMs <= ackWaitMs || singleActive !== true) this.warnIfNear(event, tookMs);
-    // Once for all handlers that were running during the same stall.
+    // Runs that overlap were delayed by the same stall, so they share one warning.
     else if (nowMs - tookMs >= this.orderWarnedAtMs) {
       this.orderWarnedAtMs = nowMs;
       this.warn(event, tookMs, { orderAtRisk: true });

@@ -1,24 +1,24 @@
 /**
  * When the ack wait of an event ends, the server may give the event to another instance. These are the rules for that:
  *
- * 1. A running event is kept. If the broker can extend an ack wait, a run starts with a new one, and a handler that has
- *    asked for long runs gets in-progress acks. If it cannot, no run starts without its time left: its whole `timeoutMs` if
- *    `ackWaitMs` is at least as long, and otherwise what the recent runs took.
- * 2. A waiting event is shared with the other instances, unless it waits for something that they would wait for too.
- * 3. A delivery that ran no handler is no failure. Another instance knows that only from a retry record, the event store or
- *    a handover, and otherwise counts it.
+ * 1. A running event stays in this instance. If the broker can extend an ack wait, a run starts with a full one, and a
+ *    long-running handler gets in-progress acks. Otherwise an event starts only if enough of its ack wait is left.
+ * 2. A waiting event may move to another instance, unless that instance would have to wait too, as for a rate limit.
+ * 3. A delivery that ran no handler does not count as a failure. Other instances still count it, unless a retry record,
+ *    the event store or a handover corrects their count.
  * 4. A failed event waits on the server if the broker can delay a redelivery, and otherwise here.
  *
  * Each subscription has one policy: `ExtendableAckWait` on JetStream, and `FixedAckWait` on STAN.
  */
-import type { DriverMessage, ReleasedEvent } from '../../driver/driver.js';
 import { isSharedGroup } from '../../options/shared-group.js';
 import { getConfiguredAckWaitMs } from '../../options/timeout.js';
 import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
-import type { RecordedFailure } from './retry-records.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
-/** The optional methods are notifications, which a policy implements if its broker can act on them. */
+/**
+ * The decisions that the scheduler, the runner and the failure handler need on every broker. What only one broker can do
+ * is declared on its subclass, and called only by the `DeliveryPipeline`.
+ */
 export abstract class AckWaitPolicy {
   /** Whether the server may give an event to another instance while this one is receiving. */
   readonly isShared: boolean;
@@ -37,7 +37,7 @@ export abstract class AckWaitPolicy {
     return this.setup.isRetired?.(message) === true;
   }
 
-  /** Whether it is certain that the server has not given the event to another member, and will not in the next moment. */
+  /** Whether enough ack wait is left to settle the event before the server may give it to another member. */
   isHeld(event: TrackedEvent): boolean {
     return event.ackWaitLeftMs(this.setup.clock.nowMs()) > this.marginMs;
   }
@@ -67,40 +67,8 @@ export abstract class AckWaitPolicy {
    */
   abstract leaveFailed(event: TrackedEvent, delayMs: number | undefined): Redelivery;
 
-  /** A delivery has begun, and the scheduler does not have it yet. */
-  arrived?(event: TrackedEvent): void;
-
-  /** The scheduler has the event. */
-  entered?(event: TrackedEvent): void;
-
-  /** A queued event starts. */
-  started?(event: TrackedEvent, nowMs: number): void;
-
-  /** An asynchronous run has succeeded. */
-  succeeded?(tookMs: number): void;
-
-  /** Call it before `leaveFailed()`, so that the next delivery finds the record. Never rejects. */
-  recordFailure?(event: TrackedEvent, failure: RecordedFailure): Promise<void> | undefined;
-
-  /** A shutdown has aborted the event's run. */
-  interrupted?(event: TrackedEvent): void;
-
-  /** A deferred event was redelivered before its time, and is skipped. */
-  cameEarly?(event: TrackedEvent): void;
-
-  /** Has the server redeliver these messages at once, in this order. */
-  release?(messages: readonly DriverMessage[]): void;
-
-  /** Another instance has released these events without running them. */
-  releasedByPeer?(events: readonly ReleasedEvent[]): void;
-
-  /** A throttle has begun. */
-  throttled?(): void;
-
-  reconnected?(): void;
-
-  /** The session has closed. */
-  close?(): void;
+  /** Leaves an event at its source after a shutdown has aborted its run. */
+  abstract leaveInterrupted(event: TrackedEvent): void;
 
   /** How much of its ack wait a queued event needs in order to start. */
   protected abstract getRequiredMs(event: TrackedEvent, nowMs: number): number;
@@ -110,7 +78,7 @@ export abstract class AckWaitPolicy {
     return getConfiguredAckWaitMs(this.setup.options) / 10;
   }
 
-  /** The failure policy has found that a retry fits into the ack wait if it starts on time. */
+  /** Whether an in-process retry starts on time. The failure policy has already checked that it then fits the ack wait. */
   protected isTimelyRetry({ tries, dueAtMs }: TrackedEvent, nowMs: number): boolean {
     return tries > 0 && nowMs - dueAtMs < this.marginMs / 2;
   }
@@ -123,6 +91,3 @@ export interface Redelivery {
   /** Whether it still counts against `maxInFlight`. */
   readonly holdsCredit: boolean;
 }
-
-/** How long after the end of the ack wait a redelivery may take to arrive. */
-export const redeliveryDelayMs = 500;

@@ -7,7 +7,6 @@ import type { Redelivery } from './ack-wait-policy.js';
 import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
 import type { EventTable } from '../event-table.js';
 import { maySendBack } from '../ordering/key-queues.js';
-import type { RecordedFailure } from './retry-records.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
@@ -17,7 +16,7 @@ import type { TrackedEvent } from '../tracked-event.js';
  * position. There are two exceptions:
  * - With `perKey` it is nakked, since it would otherwise block the queue of its key.
  * - A long job without retry records would use up `maxDeliveries` that way. So it is extended until another instance has
- *   a free slot, and then released, together with the count of its deliveries that were no failures.
+ *   a free slot, and then released, together with the count of its deliveries that ran no handler.
  */
 export class ExtendableAckWait extends AckWaitPolicy {
   /** A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. */
@@ -25,7 +24,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
   private readonly extensions: PeriodicTask;
   /** The events that the last round of extensions has left out. */
   private unextended: ReadonlySet<TrackedEvent> = new Set();
-  /** What other instances have released, by sequence, oldest first. */
+  /** The events that other instances have released, by sequence, oldest first. */
   private readonly released = new Map<number, ReleasedEvent>();
 
   constructor(
@@ -51,7 +50,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     return this.setup.retryRecords?.countFailures(event) ?? super.countEarlierFailures(event);
   }
 
-  /** A short delay is spent here, since the server would count a delivery for each. Only memory limits that. */
+  /** A short delay is spent in this process, since each nak would cost a delivery. The limit only bounds memory. */
   holdDeferred({ message }: TrackedEvent, heldCount: number): boolean {
     const { maxInFlight } = this.setup.options;
     if (message.releaseCredit === undefined || !this.isShared || maxInFlight === 1) return true;
@@ -71,7 +70,12 @@ export class ExtendableAckWait extends AckWaitPolicy {
     return { isDelayedByServer: isNakked, holdsCredit: !isNakked || !this.isShared };
   }
 
-  override arrived(event: TrackedEvent): void {
+  leaveInterrupted({ message }: TrackedEvent): void {
+    if (this.isShared) message.retryAfter?.(0);
+  }
+
+  /** If another instance has released the event, adopts its count of the deliveries that ran no handler. */
+  adoptRenewals(event: TrackedEvent): void {
     if (this.released.size === 0) return;
     const { sequence, timestampNs } = event.message;
     const released = this.released.get(sequence);
@@ -79,34 +83,29 @@ export class ExtendableAckWait extends AckWaitPolicy {
     if (released?.timestampNs === timestampNs) event.discountUpTo(released.renewals);
   }
 
-  override entered(event: TrackedEvent): void {
+  /** Starts the periodic in-progress acks, if the event needs them. */
+  startExtending(event: TrackedEvent): void {
     if (this.needsExtending(event)) this.extensions.start();
   }
 
-  override started(event: TrackedEvent, nowMs: number): void {
+  /** Gives an event that has queued a full ack wait for its run. */
+  restartAckWait(event: TrackedEvent, nowMs: number): void {
     const { pending } = event;
     const hasWaited = event.ackWaitLeftMs(nowMs) < this.setup.options.ackWaitMs - this.marginMs / 2;
     if (hasWaited && this.isShared && pending?.message.restartAckWait?.() === true) pending.extended(nowMs);
   }
 
-  override recordFailure(event: TrackedEvent, failure: RecordedFailure): Promise<void> | undefined {
-    return event.source.kind === 'delivered' ? this.setup.retryRecords?.save(event, failure) : undefined;
-  }
-
-  override interrupted({ message }: TrackedEvent): void {
-    if (this.isShared) message.retryAfter?.(0);
-  }
-
   /** A delayed nak would have avoided this delivery, so it must not use up `maxDeliveries`. */
-  override cameEarly(event: TrackedEvent): void {
+  onEarlyRedelivery(event: TrackedEvent): void {
     event.discount();
   }
 
-  override release(messages: readonly DriverMessage[]): void {
+  /** Makes the server redeliver these messages at once, in this order. */
+  release(messages: readonly DriverMessage[]): void {
     for (const message of messages) message.release?.();
   }
 
-  override releasedByPeer(events: readonly ReleasedEvent[]): void {
+  onReleasedByPeer(events: readonly ReleasedEvent[]): void {
     for (const event of events) this.released.set(event.sequence, event);
     // Most of them are delivered to other instances, and so are never removed.
     for (const sequence of this.released.keys()) {
@@ -115,8 +114,8 @@ export class ExtendableAckWait extends AckWaitPolicy {
     }
   }
 
-  /** The events that are waiting may have little of their ack wait left. */
-  override throttled(): void {
+  /** Extends at once, since the waiting events may have little of their ack wait left. */
+  onThrottle(): void {
     if (this.extensions.isStarted || !this.isExtending()) return;
     this.unextended = new Set(this.table.listHere().filter(({ state }) => state !== 'running'));
     this.extensions.start();
@@ -124,11 +123,11 @@ export class ExtendableAckWait extends AckWaitPolicy {
   }
 
   /** It takes most of an ack wait to notice that a connection is silent, so the next round would be too late. */
-  override reconnected(): void {
+  onReconnect(): void {
     void this.extensions.runNow();
   }
 
-  override close(): void {
+  close(): void {
     this.extensions.stop();
   }
 
@@ -137,7 +136,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
     if (singleActive === true) return ackWaitMs / extensionsPerAckWait;
     const isExtended = this.isExtending() && !this.unextended.has(event);
-    // The in-progress ack of `started()` has to reach the server in time.
+    // The in-progress ack of `restartAckWait()` has to reach the server in time.
     return !this.isShared || isExtended || this.isTimelyRetry(event, nowMs) ? 0 : this.marginMs;
   }
 

@@ -22,15 +22,19 @@ export class FixedAckWait extends AckWaitPolicy {
     return { isDelayedByServer: false, holdsCredit: true };
   }
 
+  leaveInterrupted(): void {
+    // The server redelivers the event when the subscription closes.
+  }
+
   override getTimeForRetryMs(event: TrackedEvent): number {
     return super.getTimeForRetryMs(event) - this.timeoutMs;
   }
 
   /**
-   * A run that exceeds the ack wait does so whenever it starts. With `version`, a run includes the wait for its predecessor,
-   * and the event store keeps a redelivery from running it again.
+   * Records the duration of a successful run. A run that exceeds the ack wait is ignored, since no earlier start would help.
+   * So are runs with `version`: they include the wait for a predecessor, and the event store prevents a second run.
    */
-  override succeeded(tookMs: number): void {
+  recordRunTime(tookMs: number): void {
     const { ackWaitMs, version } = this.setup.options;
     if (tookMs < ackWaitMs && version === undefined)
       this.slowestRunMs = Math.max(tookMs, this.slowestRunMs * decayPerRun);

@@ -15,7 +15,7 @@ export class RetryRecords {
 
   constructor(private readonly setup: RetryRecordsSetup) {}
 
-  /** Reads the record of an event that is about to run. Returns undefined if it cannot have a new one. */
+  /** Reads the record of an event that is about to run. Returns undefined unless this is the first run of a redelivery. */
   load(event: TrackedEvent): Promise<void> | undefined {
     const { message, source, tries } = event;
     return message.redelivered && source.kind === 'delivered' && tries === 1 ? this.read(event) : undefined;
@@ -91,6 +91,6 @@ interface RetryRecordsSetup {
   readonly warn: (text: string) => void;
 }
 
-export type RecordedFailure = Pick<RetryRecord, 'failures' | 'error' | 'version'> & { readonly retryInMs: number };
+type RecordedFailure = Pick<RetryRecord, 'failures' | 'error' | 'version'> & { readonly retryInMs: number };
 
 const warningIntervalMs = 60_000;

@@ -1,8 +1,7 @@
 import { maxTimerMs } from '../../options/bounds.js';
-import { redeliveryDelayMs } from '../ack-waits/ack-wait-policy.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
-import { redeliveryTimeoutMs } from '../tracked-event.js';
+import { redeliveryDelayMs, redeliveryTimeoutMs } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
