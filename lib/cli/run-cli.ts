@@ -56,6 +56,11 @@ const commands: readonly CliCommand[] = [
     run: async (argv, io) => (await import('./server/run-server.js')).runServer(argv, io),
   },
   {
+    name: 'emit',
+    help: 'publish an event',
+    run: async (argv, io) => (await import('./emit/run-emit.js')).runEmit(argv, io),
+  },
+  {
     name: 'lag',
     help: 'how far each service is behind',
     run: async (argv, io) => (await import('./lag.js')).runLag(argv, io),

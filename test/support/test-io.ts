@@ -3,6 +3,7 @@ import type { CliIo } from '../../lib/cli/shared/cli-io.js';
 
 /** The I/O of a command under test, which records its output. */
 export interface TestIo extends CliIo {
+  readonly stdin: PassThrough;
   readonly out: () => string;
   readonly err: () => string;
   /** Stops a long-running command. */
@@ -20,12 +21,15 @@ interface TestIoOptions {
 
 /** Creates a {@link TestIo} with a fixed wall clock. Its stderr is not a TTY. */
 export function testIo({ env = {}, now = new Date(), columns, answer }: TestIoOptions = {}): TestIo {
+  const stdin = new PassThrough();
   const stdout = collector();
   const stderr = collector();
   let stop = (): void => undefined;
   const stopped = new Promise<string>((resolve) => (stop = () => resolve('SIGTERM')));
   return {
     env,
+    stdin,
+    openStdin: () => stdin,
     stdout: columns === undefined ? stdout.stream : Object.assign(stdout.stream, { columns }),
     stderr: stderr.stream,
     now: () => now,

@@ -13,6 +13,7 @@ export interface CliIo {
   readonly stdout: NodeJS.WritableStream & { readonly columns?: number; readonly isTTY?: boolean };
   /** Errors, progress and warnings. */
   readonly stderr: NodeJS.WritableStream & { readonly isTTY?: boolean };
+  openStdin(): AsyncIterable<Buffer> & { readonly isTTY?: boolean };
   /** The wall clock, for ages. */
   now(): Date;
   /** Resolves with the signal name when the process is asked to stop. */
@@ -25,6 +26,7 @@ export const processIo: CliIo = {
   env: process.env,
   stdout: process.stdout,
   stderr: process.stderr,
+  openStdin: () => process.stdin,
   now: () => new Date(),
   untilStopped: stopSignal,
   ask: promptUser,

@@ -1,0 +1,99 @@
+import type { Driver } from '../../core/driver/driver.js';
+import { encodeHeaders, toHeaders } from '../../core/payload/headers.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
+import type { CliIo } from '../shared/cli-io.js';
+import { interruptedBy, InterruptedError, printMessage, toMessage, UsageError } from '../shared/cli-io.js';
+import type { ConnectionFlags } from '../shared/connection.js';
+import { addConnectionFlags, withChannels } from '../shared/connection.js';
+import { printJson } from '../shared/output.js';
+import { createProgram, exitCodes, onRun, runProgram, toSubject } from '../shared/program.js';
+import { parsePayloads } from './parse-payloads.js';
+import type { InputPayload } from './parse-payloads.js';
+import { publishPayloads } from './publish-payloads.js';
+import type { EmitResult } from './publish-payloads.js';
+import { readInput } from './read-input.js';
+
+interface EmitOptions extends ConnectionFlags {
+  readonly file?: string;
+  readonly id?: string;
+  readonly key?: string;
+  readonly header?: readonly string[];
+  readonly json?: boolean;
+}
+
+/** Runs `nestjs-stan emit`: publishes one event, or one for each line of the input. */
+export function runEmit(argv: readonly string[], io: CliIo): Promise<number> {
+  const description = 'Publishes one JSON value as an event, or one event for each line of JSON Lines.';
+  const collect = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];
+  const program = addConnectionFlags(createProgram('emit', description, io), io)
+    .argument('<subject>', 'the subject to publish to', toSubject)
+    .argument('[json]', 'the payload (default: read standard input)')
+    .option('--file <path>', 'read the payloads from this file')
+    .option('--id <id>', 'the event id, for a single event')
+    .option('--key <key>', 'the key of every event')
+    .option('--header <name=value>', 'a header of every event; can be repeated', collect)
+    .option('--json', 'print the result as JSON');
+  onRun(program, async (subject: string, argument: string | undefined, options: EmitOptions) => {
+    const { id, key, header = [], timeout: timeoutMs } = options;
+    const headers = new Map(header.map(parseHeader));
+    const headerText = encodeHeaders(subject, toHeaders(subject, { id, key, headers }));
+    const { bytes, source } = await readInput(argument, options.file, io);
+    const payloads = parsePayloads(bytes, source);
+    if (id !== undefined && payloads.length > 1)
+      throw new UsageError(
+        `--id cannot be used with ${formatCount(payloads.length, 'event')}, because events with the same id count ` +
+          'as duplicates. Leave it out, or send one event at a time',
+      );
+    return withChannels(options, io, async (_channels, connect) => {
+      const { driver } = await connect();
+      assertSizes(payloads, source, driver.maxDataBytes(subject, headerText.length));
+      const result = await publishPayloads(driver, { subject, headerText, payloads, timeoutMs }, io);
+      if (options.json === true) printJson(io, toResultJson(subject, payloads.length, result));
+      else printMessage(io.stdout, describeResult(subject, payloads.length, result));
+      if (result.failure === undefined) return warnIfUnread(driver, subject, io);
+      const { error } = result.failure;
+      printMessage(io.stderr, `error: ${toMessage(error)}`);
+      return error instanceof InterruptedError ? interruptedBy(error.signal) : exitCodes.failed;
+    });
+  });
+  return runProgram(program, argv, io);
+}
+
+/** Also accepts `Name: value`, as curl and the `nats` tool do. The error omits the text, which may be a secret. */
+function parseHeader(text: string): [name: string, value: string] {
+  const [, name, value = ''] = /^([^=:]+)(?:=|: *)(.*)$/s.exec(text) ?? [];
+  if (name === undefined) throw new UsageError('--header takes name=value, such as tenant=acme');
+  return [name.toLowerCase(), value];
+}
+
+function assertSizes(payloads: readonly InputPayload[], source: string, maxBytes = Infinity): void {
+  const oversized = payloads.find(({ data }) => data.length > maxBytes);
+  if (oversized === undefined) return;
+  throw new UsageError(
+    `the event on line ${oversized.line} of ${source} has ${formatCount(oversized.data.length, 'byte')}, but the ` +
+      `server accepts ${formatNumber(maxBytes)}; nothing was sent. Shorten it, or raise the server's max_payload`,
+  );
+}
+
+function toResultJson(subject: string, total: number, { failure, ...counts }: EmitResult): object {
+  return { subject, total, ...counts, failure: failure && { ...failure, error: toMessage(failure.error) } };
+}
+
+function describeResult(subject: string, total: number, { stored, duplicate, failure }: EmitResult): string {
+  if (duplicate) return 'not stored again: the stream already has an event with this id';
+  const events = `${formatCount(total, 'event')} on "${subject}"`;
+  if (failure === undefined) return `stored ${events}`;
+  const { line, mayBeStored } = failure;
+  return [
+    `stored ${formatNumber(stored)} of ${events}${stored > 0 ? `: all before line ${line}` : ''}.`,
+    `The event on line ${line} ${mayBeStored ? 'may or may not be' : 'was not'} stored.`,
+    ...(stored + 1 < total ? ['Later events were not sent.'] : []),
+  ].join(' ');
+}
+
+/** A misspelled subject is stored like any other. A user who may only publish cannot check that, nor can a STAN client. */
+async function warnIfUnread({ channels }: Driver, subject: string, io: CliIo): Promise<void> {
+  const channel = await channels?.channel(subject).catch(() => undefined);
+  if (channel?.subscriptions.length === 0)
+    printMessage(io.stderr, `warning: no service subscribes to "${subject}" yet`);
+}
