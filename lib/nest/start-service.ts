@@ -8,7 +8,7 @@ import { errorText } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { readOptionGroup } from '../core/options/read-options.js';
 import { Expect, isObject } from '../core/options/rules.js';
-import { ServiceDiagnostics } from './diagnostics/service-diagnostics.js';
+import { ServiceDiagnostics } from './module/service-diagnostics.js';
 import { namedServiceToken } from './module/named-service.js';
 import { createForeignModuleError } from './module/package-copies.js';
 import { testEnvironment } from './module/test-environment.js';
@@ -84,7 +84,7 @@ async function startUnlessSignaled(
   try {
     await start(app, service, options);
   } catch (error) {
-    if (received === undefined || !service.server.appShutdown.hasBegun) throw error;
+    if (received === undefined || !service.server.serverLifecycle.appShutdown.hasBegun) throw error;
     service.log.log(`${received} has interrupted the start: ${errorText(error)}`);
   } finally {
     for (const signal of handled) process.off(signal, onSignal);
@@ -97,7 +97,8 @@ async function start(app: INestApplication, service: ServiceDiagnostics, options
   testEnvironment.getStore()?.onClosable?.(app);
   closeHttpAtShutdown(app, service);
   // It is already attached if an earlier start has failed.
-  if (!server.isAttached()) app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });
+  if (!server.serverLifecycle.registration.isAttached())
+    app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });
   // `serverInstance` is private in Nest.
   service.checkDuplicateServers(app.getMicroservices().map((one): unknown => Reflect.get(one, 'serverInstance')));
   if (port === undefined) {
@@ -122,7 +123,7 @@ function closeHttpAtShutdown(app: INestApplication, { server, log }: ServiceDiag
   if (!(http instanceof NetServer) || trackedServers.has(http)) return;
   trackedServers.add(http);
   const connections = new HttpConnections(http as Server, (text) => log.warn(text));
-  server.appShutdown.afterClose(() => connections.close());
+  server.serverLifecycle.appShutdown.afterClose(() => connections.close());
 }
 
 function isListening(app: INestApplication): boolean {

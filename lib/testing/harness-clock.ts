@@ -39,7 +39,7 @@ export class HarnessClock {
   /** Call it before the server listens. */
   addServer(server: ServerStan): void {
     this.servers.push(server);
-    if (this.appClock !== undefined) server.followClock(this.appClock);
+    if (this.appClock !== undefined) server.serverLifecycle.clock = this.appClock;
   }
 
   addOutbox(outbox: StanOutbox): void {
@@ -87,7 +87,8 @@ export class HarnessClock {
   }
 
   private async flushSchedules(): Promise<void> {
-    await isDoneWithin(this.timeoutMs, Promise.all(this.servers.map((server) => server.flushSchedules())));
+    const jobs = this.servers.flatMap(({ serverLifecycle }) => serverLifecycle.subscriptions?.cronJobs ?? []);
+    await isDoneWithin(this.timeoutMs, Promise.all(jobs.map((cronJobs) => cronJobs.flush())));
   }
 
   /** Resolves with true if a relay has published since the last call, unless it timed out waiting for acks. */

@@ -150,7 +150,7 @@ export class StanTestHarness {
    */
   emit(subject: string, data: unknown, options?: StanEmitOptions): Promise<PublishReceipt>;
   async emit(subject: string, data: unknown, options?: HarnessEmitOptions): Promise<PublishReceipt> {
-    const emitter = this.getEmitter(this.server?.chosenDriver ?? this.driver);
+    const emitter = this.getEmitter(this.server?.serverState.options.connection.driver ?? this.driver);
     if (options?.contract === undefined) return emitter.emitAsync(subject, data, options);
     const { contract, ...others } = options;
     if (typeof contract.toWire !== 'function')

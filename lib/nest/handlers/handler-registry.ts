@@ -117,7 +117,7 @@ export interface RegisteredHandler {
 
 type Extras = Readonly<Record<PropertyKey, unknown>>;
 
-interface AddHandlerCall {
+export interface AddHandlerCall {
   readonly pattern: unknown;
   readonly callback: MessageHandler;
   readonly isEventHandler: boolean;

@@ -62,7 +62,7 @@ export class StanHealthIndicator {
     key: Key = 'stan' as Key,
   ): Record<Key, { status: 'up' | 'down'; [connection: string]: string }> {
     for (const source of this.idle) source.onApplicationBootstrap?.();
-    const used = [...this.latest].filter(([name]) => this.sources[name]?.isUsed?.() !== false);
+    const used = [...this.latest].filter(([name]) => needsConnection(this.sources[name]));
     const connections = Object.fromEntries(used);
     const isUp = used.every(([, status]) => status === 'connected');
     const result = { ...connections, status: isUp ? 'up' : 'down' } as const;
@@ -82,9 +82,7 @@ export class StanHealthIndicator {
     const { status, ...connections } = this.isHealthy('stan').stan;
     const { status: lagStatus, ...lagDetails } =
       this.lag === undefined ? noLag : await checkLag(this.lag, this.lag.subscriptions ?? this.subscribed());
-    const others = [...this.others].filter(
-      ([, { source, status }]) => status !== 'closed' && source.isUsed?.() !== false,
-    );
+    const others = [...this.others].filter(([, { source, status }]) => status !== 'closed' && needsConnection(source));
     const sources = [...Object.values(this.sources), ...others.map(([, { source }]) => source)];
     const openGaps = sources.filter(isSubscribed).reduce((sum, server) => sum + (server.openGapCount?.() ?? 0), 0);
     // An outbox exists to accept requests while the broker is down, so a lost connection must not turn them away.
@@ -152,8 +150,8 @@ export interface StanHealthSource {
   onApplicationBootstrap?(): void;
   /** Why it cannot handle or publish events. */
   problems?(): readonly string[];
-  /** False if it does not need a connection; health then leaves it out. @internal */
-  isUsed?(): boolean;
+  /** Only a `ServerStan` has it. @internal */
+  readonly serverState?: { isUsed?(): boolean };
 }
 
 /**
@@ -196,6 +194,11 @@ const sourcesExpected =
 
 /** Keys of the result that a source's name would overwrite. */
 const reservedNames: ReadonlySet<string> = new Set(['status', 'openGaps', 'lag', 'lagError', 'lagStatus']);
+
+/** False for the server of a service that only publishes. */
+function needsConnection(source: StanHealthSource | undefined): boolean {
+  return source?.serverState?.isUsed?.() !== false;
+}
 
 function isSubscribed(source: StanHealthSource): source is StanHealthSource & SubscribedSource {
   return 'load' in source && typeof source.load === 'function';

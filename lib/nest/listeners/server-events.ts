@@ -9,7 +9,7 @@ import { LostEvents } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import type { SubscribableHandler } from '../handlers/handlers.js';
 import { SafeLogger } from '../log/log.js';
-import { EventHub } from './event-hub.js';
+import { checkListener, EventHub, serverEventNames } from './event-hub.js';
 import { logConnectionEvent, logParkingEvent, logDeliveryEvent, logEventsLost } from './log-events.js';
 
 /** Reports what happens in a server to the log, the listeners of `on()` and the diagnostics channels. */
@@ -40,6 +40,12 @@ export class ServerEvents {
       this.safeLogger.wantFields(this.options.logFields);
     }
     return this.safeLogger;
+  }
+
+  addListener(type: string, listener: (event: never) => unknown): void {
+    const warning = checkListener('ServerStan', serverEventNames, type, listener);
+    if (warning !== undefined) this.log.warn(warning);
+    this.hub.on(type, listener);
   }
 
   onConnectionEvent(event: DriverEvent, driver: Driver): void {

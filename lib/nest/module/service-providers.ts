@@ -4,8 +4,8 @@ import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { MissingLag, StanLag } from '../../stan-monitoring/index.js';
 import { ClientStan } from '../client-stan.js';
-import { hasStatus, isRealClient } from '../client/mock-client.js';
-import { ServiceDiagnostics } from '../diagnostics/service-diagnostics.js';
+import { hasStatus, isRealClient } from './mock-client.js';
+import { ServiceDiagnostics } from './service-diagnostics.js';
 import { StanHealthIndicator } from '../health/stan-health.indicator.js';
 import { ServerStan } from '../server-stan.js';
 import { StanOutbox } from '../stan-outbox.js';
@@ -38,7 +38,7 @@ export function createServiceProviders(): FactoryProvider[] {
       [serverToken, ClientStan, StanOutbox],
       (_settings, server: ServerStan, client: ClientStan, outbox: StanOutbox) => {
         const indicator = new StanHealthIndicator({ server, ...(hasStatus(client) && { client }) }, { outbox });
-        server.otherServers.subscribe((other) => indicator.addOtherServer(other));
+        server.serverState.otherServers.subscribe((other) => indicator.addOtherServer(other));
         return indicator;
       },
     ),
@@ -79,9 +79,12 @@ function createOutbox(settings: ServiceSettings, server: ServerStan, injected: C
   const client = hasRelay || !settings.hasOutbox ? injected : new ClientStan(settings.client);
   const isInHarness = testEnvironment.getStore() !== undefined;
   const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay, isInHarness });
-  server.healthSources = { ...(hasRelay && { client }), outbox };
-  if (hasRelay) client.onDriverConnected = (driver) => server.servePublisherReports(driver);
-  server.appShutdown.afterDrain(() => outbox.onModuleDestroy());
+  if (hasRelay) {
+    server.serverState.addProblemSource(client);
+    client.onDriverConnected = (driver) => server.serverState.servePublisherReports(driver);
+  }
+  server.serverState.addProblemSource(outbox);
+  server.serverLifecycle.appShutdown.afterDrain(() => outbox.onModuleDestroy());
   testEnvironment.getStore()?.onOutbox?.(outbox);
   return outbox;
 }

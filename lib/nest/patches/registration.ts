@@ -29,7 +29,7 @@ export function patchNest(): void {
       (original) =>
         function () {
           recordServer(this);
-          const hooks = this.serverInstance?.[serverHooksKey];
+          const hooks = this.serverInstance?.serverLifecycle?.[serverHooksKey];
           const register = (): unknown => original.call(this);
           return hooks === undefined ? register() : registerWithHooks(this, hooks, register);
         },
@@ -37,7 +37,7 @@ export function patchNest(): void {
   }
 }
 
-/** The key under which a `ServerStan` has its {@link ServerHooks}. */
+/** The key of a server's {@link ServerHooks}. Each copy of this package has its own, and so patches only its servers. */
 export const serverHooksKey: unique symbol = Symbol('nestjs-stan.serverHooks');
 
 /** How the patches call into a server. */
@@ -151,7 +151,7 @@ function listServers(modules: NestModules): readonly ({ readonly transportId?: u
 
 /** The part of NestMicroservice that is used here. Everything is optional, since none of it is public. */
 interface Microservice {
-  readonly serverInstance?: { readonly [serverHooksKey]?: ServerHooks };
+  readonly serverInstance?: { readonly serverLifecycle?: { readonly [serverHooksKey]?: ServerHooks } };
   readonly applicationConfig?: object;
   readonly container?: { getModules?: () => NestModules; getHttpAdapterRef?: () => unknown };
   readonly microservicesModule?: { readonly listenersController?: ListenersController };

@@ -3,7 +3,7 @@ import type { ServerStan } from '../../nest/server-stan.js';
 import type { HandlerLoad } from '../../nest/subscriptions/handler-subscription.js';
 import type { SubscriptionLag } from '../../stan-monitoring/index.js';
 import type { MetricSet } from './metric-set.js';
-import { listProblems } from './mocks.js';
+import { getServerState } from './mocks.js';
 import type { StanMetricsLag } from './stan-metrics-options.js';
 
 /** Fetches the lag of all handlers once per scrape, for all gauges that derive from it. */
@@ -28,7 +28,7 @@ export class LagCollector {
   setSource(server: ServerStan, source: StanMetricsLag | undefined): void {
     if (source === undefined) return;
     this.sources.set(server, source);
-    server.setLagSource(source);
+    getServerState(server)?.setLagSource(source);
   }
 
   /** Sets the gauges. Never rejects, since an unreachable monitoring port must not fail the scrape. */
@@ -78,7 +78,12 @@ export class LagCollector {
     const results = await Promise.allSettled(requests);
     reset(gauges);
     const pauses = new Map(
-      this.servers.map((server) => [server, listProblems(server).filter(({ kind }) => kind === 'paused')]),
+      this.servers.map((server) => [
+        server,
+        getServerState(server)
+          ?.listProblems()
+          .filter(({ kind }) => kind === 'paused'),
+      ]),
     );
     // Equal labels of two clusters add up, whereas two servers of one cluster report the same subscription.
     const series = new Map<string, Map<StanMetricsLag, Reading>>();
@@ -88,7 +93,7 @@ export class LagCollector {
       const key = JSON.stringify(toLabels(lag));
       const isPaused = pauses.get(server)?.some(({ subject }) => subject === lag.subject) === true;
       series.set(key, new Map(series.get(key)).set(source, { ...lag, isPaused }));
-      server.reportLag(lag);
+      getServerState(server)?.reportLag(lag);
     }
     for (const readings of series.values()) setGauges(gauges, [...readings.values()]);
     gauges.monitoringUp.set(results.every(({ status }) => status === 'fulfilled') ? 1 : 0);

@@ -15,6 +15,7 @@ export function getPending(client: ClientStan): { readonly count: number; readon
   return typeof count === 'number' && typeof bytes === 'number' ? { count, bytes } : { count: 0, bytes: 0 };
 }
 
-export function isRealServer({ requestListeners }: ServerStan): boolean {
-  return requestListeners instanceof Set;
+/** Undefined for a mock. */
+export function getServerState({ serverState }: Partial<ServerStan>): ServerStan['serverState'] | undefined {
+  return serverState?.requestListeners instanceof Set ? serverState : undefined;
 }

@@ -4,13 +4,14 @@ import type { DeliveryEvent, DeliverySkippedEvent, HandlerErrorEvent } from '../
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { EventParkedEvent } from '../../core/exactly-once/gated-handler.js';
+import type { RequestListener } from '../../core/observe/metrics-hooks.js';
 import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
 import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { StateSource } from '../../core/observe/service-state.js';
 import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import type { ClientStan } from '../../nest/client-stan.js';
-import { isRealClient } from '../../nest/client/mock-client.js';
+import { isRealClient } from '../../nest/module/mock-client.js';
 import { isRetryLater } from '../../nest/handlers/exceptions.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import { StanLag } from '../../stan-monitoring/index.js';
@@ -21,7 +22,7 @@ import type { StateMetric } from '../state-series.js';
 import { LagCollector } from './lag-collector.js';
 import { MetricSet } from './metric-set.js';
 import type { HandledOutcome, HandlerLabels } from './metric-set.js';
-import { getPending, isRealServer, listProblems } from './mocks.js';
+import { getPending, getServerState, listProblems } from './mocks.js';
 import { OutboxCollector } from './outbox-collector.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
 
@@ -61,7 +62,8 @@ export class StanMetrics {
     const outbox = new OutboxCollector(options.outbox);
     const publishers = [...this.clients, ...toArray(options.outbox ?? [])];
     const readState = () => ({ problems: publishers.flatMap(listProblems), handlers: [] });
-    this.stateSources = [...this.servers.filter(isRealServer), { readState }];
+    const serverStates = this.servers.flatMap((one) => getServerState(one) ?? []);
+    this.stateSources = [...serverStates, { readState }];
     const state = new StateSeries(this.stateSources);
     this.set = new MetricSet(
       { registry, prefix, buckets },
@@ -77,17 +79,19 @@ export class StanMetrics {
     );
     this.servers.forEach((one, index) => this.watchServer(one, toClientLabel('server', index)));
     this.clients.forEach((one, index) => this.watchClient(one, toClientLabel('client', index)));
-    this.watchRequests([...this.servers.filter(isRealServer), ...this.clients.filter(isRealClient)]);
+    this.watchRequests([...serverStates, ...this.clients.filter(isRealClient)]);
   }
 
   /** Also measures the servers of other clusters, which an app connects after its providers are created. @internal */
   followOtherServers(): void {
-    const subscription = this.servers[0]?.otherServers.subscribe((server) => {
+    const subscription = getServerState(this.servers[0] ?? {})?.otherServers.subscribe((server) => {
+      const { serverState } = server;
       this.watchServer(server, toClientLabel('server', this.servers.length));
-      this.watchRequests([server]);
+      this.watchRequests([serverState]);
       this.servers.push(server);
-      this.stateSources.push(server);
-      this.lags.setSource(server, server.chosenDriver === undefined ? server.lagSource : new StanLag({ server }));
+      this.stateSources.push(serverState);
+      const isStan = serverState.options.connection.driver === undefined;
+      this.lags.setSource(server, isStan ? serverState.lagSource : new StanLag({ server }));
     });
     this.undo.push(() => subscription?.unsubscribe());
   }
@@ -140,7 +144,7 @@ export class StanMetrics {
     this.watchConnection(client, name);
   }
 
-  private watchRequests(sources: readonly (ServerStan | ClientStan)[]): void {
+  private watchRequests(sources: readonly { readonly requestListeners: Set<RequestListener> }[]): void {
     const { requests, requestDuration } = this.set;
     const listener = countRequests(
       { add: (value, labels) => requests.inc(labels, value) },
@@ -209,8 +213,9 @@ export class StanMetrics {
   private async readParked(): Promise<void> {
     const { parkedEvents, oldestParked } = this.set;
     // The servers of one service count the same parked events.
+    const services = this.servers.map((server) => getServerState(server)?.options.service);
     const servers = this.servers.filter(
-      ({ service }, index, all) => service === '' || all.findIndex((one) => one.service === service) === index,
+      (_, index) => services[index] === undefined || services.indexOf(services[index]) === index,
     );
     const reading = Promise.all(servers.map((server) => server.parkedByStream())).catch(() => []);
     const found = (await isDoneWithin(parkedTimeoutMs, reading)) ? await reading : [];
@@ -242,7 +247,9 @@ export class StanMetrics {
     });
     const names = [
       // The server of a service that only publishes never connects.
-      ...this.servers.flatMap((server, index) => (server.isUsed() ? toClientLabel('server', index) : [])),
+      ...this.servers.flatMap((server, index) =>
+        getServerState(server)?.isUsed() === false ? [] : toClientLabel('server', index),
+      ),
       ...this.clients.map((_, index) => toClientLabel('client', index)),
     ];
     for (const client of names) sessionUp.set({ client }, this.statuses.get(client) === 'connected' ? 1 : 0);

@@ -35,7 +35,7 @@ async function startJob(handle: (context: StanContext) => unknown, options: Stan
   };
   /** Resolves once the drain has timed out. */
   const drain = async () => {
-    void service.server.drain();
+    void service.server.serverLifecycle.subscriptions?.drain();
     await pass(1);
   };
   const isAcked = () => service.messages.get(1)?.acks === 1;

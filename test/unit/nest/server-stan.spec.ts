@@ -278,7 +278,7 @@ describe('a start that fails', () => {
     );
     const listening = listen(server);
     await settled();
-    await server.appShutdown.beforeLifecycleHooks();
+    await server.serverLifecycle.appShutdown.beforeLifecycleHooks();
     driver.completeConnect();
     await expect(listening).rejects.toMatchObject({ code: 'STAN_CLOSED' });
     expect(driver.subscriptions).toEqual([]);

@@ -262,7 +262,7 @@ export class Rules {
       // The rule `loss` covers the reports of lost events.
       const problem = isTroubled
         ? undefined
-        : instance.server.listProblems().find(({ kind }) => kind !== 'lost-events');
+        : instance.server.serverState.listProblems().find(({ kind }) => kind !== 'lost-events');
       if (problem !== undefined) this.violate('health', `${instance.name}: ${problem.cause}`);
     }
   }

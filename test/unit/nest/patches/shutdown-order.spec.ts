@@ -43,8 +43,8 @@ describe.each([
       [...hookNames, 'onApplicationShutdown'].map((name) => [name, () => void steps.push(name)]),
     );
     const { app, server, driver } = await start(() => mayEnd.promise.then(() => steps.push('handled')), hooks);
-    server.appShutdown.afterDrain(() => void steps.push('afterDrain'));
-    server.appShutdown.afterClose(() => void steps.push('afterClose'));
+    server.serverLifecycle.appShutdown.afterDrain(() => void steps.push('afterDrain'));
+    server.serverLifecycle.appShutdown.afterClose(() => void steps.push('afterClose'));
     server.status.subscribe((status) => status === 'closed' && steps.push('closed'));
     driver.subscriptionOf('placed').deliver();
     const closing = app.close();
@@ -129,7 +129,7 @@ describe.each([
   it('runs no shutdown step when only the server is closed', async () => {
     const { server, driver } = await start(() => undefined, {});
     let steps = 0;
-    server.appShutdown.afterDrain(() => void (steps += 1));
+    server.serverLifecycle.appShutdown.afterDrain(() => void (steps += 1));
     await server.close();
     expect([steps, driver.isReady()]).toEqual([0, false]);
   });

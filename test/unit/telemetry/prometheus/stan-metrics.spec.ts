@@ -35,7 +35,6 @@ const server = {
   load: () => [],
   subscriptions: () => [],
   parkedByStream: async () => [],
-  isUsed: () => true,
 };
 
 it.each([
@@ -48,6 +47,7 @@ it.each([
   ['a client whose stubs return nothing', { client: { ...client, pending: () => undefined } }],
   ['a client whose stubs return objects', { client: { ...client, listProblems: () => ({}) } }],
   ['a server', { server }],
+  ['a server with a stub for every property', { server: { ...server, serverState: () => undefined } }],
 ])('is scraped with a mock of %s', async (_, mocks) => {
   const registry = new Registry();
   const metrics = new StanMetrics({ registry, ...mocks } as never);

@@ -7,8 +7,9 @@ import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
+import type { ServerRegistration } from '../server/server-registration.js';
 import { checkDisabledOutbox } from './disabled-outbox.js';
-import { findHandlers } from './ignored-methods.js';
+import { findHandlers } from '../diagnostics/ignored-methods.js';
 
 /** How long after HTTP is listening the event handlers must have been started. */
 const startTimeoutMs = 1_000;
@@ -33,6 +34,8 @@ export class ServiceDiagnostics {
   readonly server: ServerStan;
   readonly missing: readonly string[];
   readonly log = new SafeLogger(ServerStan.name);
+  private readonly name: string;
+  private readonly registration: ServerRegistration;
   private readonly warnings = new WarningFilter();
   private starting: Promise<void> | undefined;
   /** Set if another service of the app runs the handlers. */
@@ -41,6 +44,8 @@ export class ServiceDiagnostics {
   constructor({ server, client, outbox, modules, http, missing }: ServiceParts) {
     this.server = server;
     this.missing = missing;
+    this.registration = server.serverLifecycle.registration;
+    this.name = this.registration.options.service ?? '';
     const warning = checkDisabledOutbox(outbox, modules);
     if (warning !== undefined) this.log.warn(warning);
     server.on('connectAttemptFailed', () => this.logMissingVariables());
@@ -62,20 +67,25 @@ export class ServiceDiagnostics {
 
   /** Nest registers all handlers of an app on one server, so this service takes over those of the others. */
   takeOverHandlers(others: readonly ServiceDiagnostics[]): void {
-    const names = others.filter(({ isDelegated }) => !isDelegated).map(({ server }) => `"${server.service}"`);
+    const names = others.filter(({ isDelegated }) => !isDelegated).map(({ name }) => `"${name}"`);
     for (const other of others) other.isDelegated = true;
     if (names.length === 0) return;
     this.log.warn(
       `this app imports StanModule.forRoot() for ${names.join(', ')}, too, but all its handlers run as ` +
-        `"${this.server.service}": create a separate app for each service with NestFactory.create()`,
+        `"${this.name}": create a separate app for each service with NestFactory.create()`,
     );
   }
 
   /** A second server is often left over from a migration to `StanModule.forRoot()`. */
   checkDuplicateServers(servers: readonly unknown[]): void {
-    if (!servers.some((one) => one instanceof ServerStan && this.server.isDuplicatedBy(one))) return;
+    if (
+      !servers.some(
+        (one) => one instanceof ServerStan && this.registration.isDuplicatedBy(one.serverLifecycle.registration),
+      )
+    )
+      return;
     this.log.warn(
-      `each event is handled twice: this app connects another ServerStan in addition to "${this.server.service}"; remove its ` +
+      `each event is handled twice: this app connects another ServerStan in addition to "${this.name}"; remove its ` +
         'connectMicroservice(), or give it and its handlers a transport id of their own',
     );
   }
@@ -86,13 +96,14 @@ export class ServiceDiagnostics {
   }
 
   private checkHandlersStarted(modules: ModulesContainer): void {
-    const { server } = this;
-    const names = findHandlers(modules, server.transportId, server.answerRequests);
-    if (names.length === 0 || server.isAttached() || server.publishOnly || this.isDelegated) return;
-    const missed = server.answerRequests ? 'events or requests' : 'events';
+    const { server, registration } = this;
+    const { answerRequests, publishOnly } = registration.options;
+    const names = findHandlers(modules, server.transportId, answerRequests);
+    if (names.length === 0 || registration.isAttached() || publishOnly || this.isDelegated) return;
+    const missed = answerRequests ? 'events or requests' : 'events';
     const cause = `${names.join(', ')} get no ${missed}`;
     const problem: Problem = { kind: 'setup', cause, remedy: 'start the app with startService(app, port)' };
-    server.setNotStarted(problem);
+    registration.setNotStarted(problem);
     this.log.error(describeProblem(problem));
   }
 }
