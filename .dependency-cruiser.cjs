@@ -32,6 +32,33 @@ const inBroker = (folders) =>
     ]),
   );
 
+/** The folders and files of lib/nest, from the top down. Each imports only from its own folder and from later rows. */
+const nestLayers = [
+  ['stan.module.ts', 'start-service.ts'],
+  ['module/'],
+  ['health/'],
+  ['stan-outbox.ts'],
+  ['server-stan.ts', 'client-stan.ts'],
+  ['server/', 'client/', 'request-contract.ts'],
+  ['subscriptions/', 'requests/'],
+  ['diagnostics/', 'listeners/', 'shutdown/'],
+  ['handlers/', 'log/'],
+  ['patches/', 'event-contract.ts', 'stan-batch.ts', 'stan-cron.ts', 'stan-parked.ts'],
+  ['stan-context.ts', 'stan-event-pattern.ts'],
+  ['metadata/'],
+];
+const inNest = (layers) => {
+  const toPath = (name) => `^lib/nest/${name.replaceAll('.', '\\.')}`;
+  return layers.flatMap((layer, index) =>
+    layer.map((name) =>
+      only(`nest/${name}`, { path: toPath(name) }, [
+        '^lib/(?!nest/)',
+        ...[name, ...layers.slice(index + 1).flat()].map(toPath),
+      ]),
+    ),
+  );
+};
+
 module.exports = {
   forbidden: [
     {
@@ -83,13 +110,7 @@ module.exports = {
       folder('(nest|drivers|core)'),
     ]),
     only('stan-module', { path: stanModule }, [folder('(nest|stan-monitoring|jetstream|drivers|core)')]),
-    {
-      name: 'patches-know-no-server',
-      comment: 'Patches reach a server only through the hooks that it hands to them',
-      severity: 'error',
-      from: { path: folder('nest/patches') },
-      to: { path: folder('nest'), pathNot: [folder('nest/(patches|metadata)'), '^lib/nest/stan-context\\.ts$'] },
-    },
+    ...inNest(nestLayers),
     only('telemetry', { path: folder('telemetry') }, [
       folder('telemetry'),
       folder('core'),

@@ -5,16 +5,10 @@ import { lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
-import {
-  DrainTimeoutError,
-  DuplicateClientIdError,
-  NotConnectedError,
-  StanClosedError,
-} from '../core/errors/connection.js';
+import { DrainTimeoutError, NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import { getMetricsHooks } from '../core/observe/metrics-hooks.js';
 import type { RequestListener } from '../core/observe/metrics-hooks.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
-import type { ServiceState } from '../core/observe/service-state.js';
 import { SafeTelemetry, getServerAddress } from '../core/observe/telemetry.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
 import type { PublishReceipt } from '../core/options/publish.js';
@@ -28,14 +22,11 @@ import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import { Publisher } from '../core/publishing/publisher.js';
 import { describeProblem } from '../core/reports/problems.js';
-import type { Problem } from '../core/reports/problems.js';
-import { backoffDelayMs } from '../core/util/backoff.js';
-import { isDoneWithin, systemClock } from '../core/util/clock.js';
-import type { ClockTimer } from '../core/util/clock.js';
+import { isDoneWithin } from '../core/util/clock.js';
 import { formatCount } from '../core/util/format.js';
 import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
-import { ClientConnection } from './client/client-connection.js';
+import { ClientConnector } from './client/client-connector.js';
 import { EmittedEvent, PromisedOutcome } from './client/emitted-event.js';
 import { registerIdleClient, unregisterIdleClient } from './diagnostics/shared-client-id.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
@@ -64,8 +55,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   extends ClientProxy<StanClientEvents>
   implements OnApplicationBootstrap, OnApplicationShutdown
 {
-  /** Called once for each connection, when its first session is open. @internal */
-  onDriverConnected: ((driver: Driver) => void) | undefined;
+  /** The connection and its problems. @internal */
+  readonly clientConnector: ClientConnector;
   private readonly logger = new SafeLogger(ClientStan.name);
   /** For the metrics. @internal */
   readonly requestListeners = new Set<RequestListener>();
@@ -73,19 +64,21 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   private readonly publisher: Publisher;
   private readonly requestSender: RequestSender;
   private readonly clientEvents: ClientEvents;
-  private connection: ClientConnection | undefined;
   private closing: Promise<void> | undefined;
-  /** Set from a failed first connection until one succeeds. */
-  private missed: MissedConnection | undefined;
 
   constructor(
     options: StanClientOptions<TEvents, TRequests>,
-    private readonly makeDriver: (options: ResolvedConnectionOptions) => Driver = driverFor,
+    makeDriver: (options: ResolvedConnectionOptions) => Driver = driverFor,
   ) {
     super();
     this.options = resolveClientOptions(options, stanOptionNames);
     this.logger.wantFields(this.options.logFields);
     this.clientEvents = new ClientEvents(this.options.connection, this.logger);
+    this.clientConnector = new ClientConnector(this.options, this.clientEvents, {
+      makeDriver,
+      isClosed: () => this.closing !== undefined,
+      onStatus: (status) => this._status$.next(status),
+    });
     this.publisher = this.makePublisher();
     this.requestSender = this.makeRequestSender();
     const metrics = getMetricsHooks(this.options.telemetry);
@@ -108,7 +101,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   async connect(): Promise<void> {
     await this.resetIfClosed();
     if (this.closing !== undefined) throw new StanClosedError('connect');
-    await this.openConnection().connected;
+    await this.clientConnector.open().connected;
   }
 
   /**
@@ -166,7 +159,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const subject = assertPattern(pattern);
     assertCancelable(subject, id, this.isStan);
     if (this.closing !== undefined) throw new StanClosedError(`cancel an event for "${subject}"`);
-    const { driver } = this.openConnection();
+    const { driver } = this.clientConnector.open();
     const { publishTimeoutMs } = this.options.publish;
     return this.publisher.cancel(
       subject,
@@ -220,7 +213,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   /** The number of pending publishes, and the bytes that count against `maxPendingPublishBytes`. */
   pending(): { readonly count: number; readonly bytes: number } {
-    const ledger = this.connection?.ledger;
+    const ledger = this.clientConnector.current?.ledger;
     return { count: this.publisher.pendingCount + (ledger?.pendingCount ?? 0), bytes: ledger?.pendingBytes ?? 0 };
   }
 
@@ -229,18 +222,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
    * `StanHealthIndicator.check()` lists them.
    */
   problems(): readonly string[] {
-    return this.listProblems().map(describeProblem);
-  }
-
-  /** For the metrics. @internal */
-  readState(): ServiceState {
-    return { problems: this.listProblems(), handlers: [] };
-  }
-
-  /** The records behind `problems()`. @internal */
-  listProblems(): readonly Problem[] {
-    if (this.connection !== undefined) return this.connection.driver.problems?.() ?? [];
-    return this.missed?.problems ?? [];
+    return this.clientConnector.listProblems().map(describeProblem);
   }
 
   /**
@@ -248,14 +230,14 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
    * @throws NotConnectedError (STAN_NOT_CONNECTED) while there is none
    */
   unwrap<T>(): T {
-    const native = this.connection?.driver.native();
+    const native = this.clientConnector.current?.driver.native();
     if (native === undefined) throw new NotConnectedError('unwrap the client');
     return native as T;
   }
 
   /** Lifecycle hook: starts connecting, without blocking the start of the application. */
   onApplicationBootstrap(): void {
-    if (this.closing === undefined) this.openConnection();
+    if (this.closing === undefined) this.clientConnector.open();
   }
 
   /** Lifecycle hook: closes the client, after the application's servers have closed. */
@@ -273,7 +255,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     return {
       publisher: this.publisher,
       maxPendingBytes: this.options.publish.maxPendingPublishBytes,
-      getMaxDataBytes: (subject, headerBytes) => this.connection?.driver.maxDataBytes(subject, headerBytes),
+      getMaxDataBytes: (subject, headerBytes) =>
+        this.clientConnector.current?.driver.maxDataBytes(subject, headerBytes),
     };
   }
 
@@ -296,11 +279,12 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   /** Discards a connection that was closed or has stopped reconnecting, so that a new one can be opened. */
   private async resetIfClosed(): Promise<void> {
-    const { closing, connection } = this;
+    const { closing } = this;
+    const connection = this.clientConnector.current;
     await closing;
     // If close() was called again in the meantime, the client stays closed.
     if (closing !== undefined && this.closing === closing) this.closing = undefined;
-    if (connection?.isOver) await this.discard(connection);
+    if (connection?.isOver) await this.clientConnector.discard(connection);
   }
 
   private makePublisher(): Publisher {
@@ -332,8 +316,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
       },
       isClosed: () => this.closing !== undefined,
       isStan: this.isStan,
-      ledger: () => this.connection?.ledger,
-      openLedger: () => this.openConnection().ledger,
+      ledger: () => this.clientConnector.current?.ledger,
+      openLedger: () => this.clientConnector.open().ledger,
     });
   }
 
@@ -353,7 +337,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
         this.onDispatchHook === undefined ? undefined : this.getDispatchMetadata(pattern, data),
       openClient: () => {
         if (this.closing !== undefined) throw new StanClosedError('send a request');
-        return this.openConnection().openRequests(encoder);
+        return this.clientConnector.open().openRequests(encoder);
       },
     };
   }
@@ -362,74 +346,15 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     return (this.createPacket(pattern, data) as ReadPacket & { readonly metadata?: unknown }).metadata;
   }
 
-  /** Returns the current connection. Opens one on first use, and again after one has failed to connect. */
-  private openConnection(): ClientConnection {
-    const { connection } = this;
-    if (connection !== undefined) return connection;
-    unregisterIdleClient(this.options.connection);
-    getMetricsHooks(this.options.telemetry)?.stateSources.add(this);
-    this.missed?.retry?.cancel();
-    const sinceMs = this.missed?.sinceMs ?? systemClock.nowMs();
-    const driver = this.makeDriver(this.options.connection);
-    const opened = new ClientConnection(driver, this.options, (event) => {
-      if (event.type === 'status') this._status$.next(event.status);
-      const isFirstConnect = event.type === 'gaveUp' && this.connection?.hasConnected === false;
-      this.clientEvents.onConnectionEvent(event, driver, isFirstConnect && this.mayRetry(sinceMs, event.error));
-    });
-    this.connection = opened;
-    opened.open();
-    opened.connected.then(
-      () => {
-        this.missed = undefined;
-        if (!opened.isOver) this.onDriverConnected?.(driver);
-        this.clientEvents.onConnected();
-      },
-      // If close() has already taken the connection, it also closes it.
-      (error: unknown) => this.connection === opened && this.retryLater(opened, sinceMs, error),
-    );
-    return opened;
-  }
-
-  private mayRetry(sinceMs: number, error: unknown): boolean {
-    // It would take the id from its owner during a short disconnect, and the owner would give up.
-    if (error instanceof DuplicateClientIdError) return false;
-    const { giveUpAfterMs = Infinity } = this.options.connection.reconnect;
-    return this.closing === undefined && systemClock.nowMs() - sinceMs < giveUpAfterMs;
-  }
-
-  /** An instance that is not ready gets no requests, so no publish would make it connect again. */
-  private retryLater(failed: ClientConnection, sinceMs: number, error: unknown): void {
-    const { maxDelayMs, jitter } = this.options.connection.reconnect;
-    const delayMs = backoffDelayMs({ delayMs: maxDelayMs, maxDelayMs, jitter }, 1);
-    const retry = this.mayRetry(sinceMs, error)
-      ? systemClock.startTimer(delayMs, () => this.closing === undefined && this.openConnection())
-      : undefined;
-    // A script whose `connect()` has failed exits without closing the client.
-    retry?.unref();
-    this.missed = { sinceMs, retry, problems: failed.driver.problems?.() ?? [] };
-    void this.discard(failed);
-  }
-
-  private async discard(connection: ClientConnection): Promise<void> {
-    if (this.connection === connection) this.connection = undefined;
-    await connection.discard();
-  }
-
   private async drainAndClose(drainTimeoutMs = this.options.drainTimeoutMs): Promise<void> {
     const isDrained = await isDoneWithin(drainTimeoutMs, this.drain());
     if (!isDrained) this.warnOfUndrained(drainTimeoutMs);
     this.publisher.abort();
-    getMetricsHooks(this.options.telemetry)?.stateSources.delete(this);
-    this.missed?.retry?.cancel();
-    this.missed = undefined;
-    const { connection } = this;
-    this.connection = undefined;
-    if (connection === undefined) this._status$.next('closed');
-    else await connection.close(isDrained ? undefined : forcedCloseTimeoutMs);
+    await this.clientConnector.close(isDrained ? undefined : forcedCloseTimeoutMs);
   }
 
   private warnOfUndrained(timeoutMs: number): void {
-    const [publishes, requests] = [this.pending().count, this.connection?.requests?.openCount ?? 0];
+    const [publishes, requests] = [this.pending().count, this.clientConnector.current?.requests?.openCount ?? 0];
     if (publishes > 0 || requests === 0) this.logger.warn(new DrainTimeoutError(timeoutMs, 0, publishes).message);
     if (requests > 0)
       this.logger.warn(`not drained within ${timeoutMs} ms: ${formatCount(requests, 'request')} still open`);
@@ -438,15 +363,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   private async drain(): Promise<void> {
     // Events that are still being serialized must reach the ledger first.
     await this.publisher.drain();
-    await this.connection?.ledger.drain();
-    await this.connection?.requests?.drain();
+    await this.clientConnector.current?.ledger.drain();
+    await this.clientConnector.current?.requests?.drain();
   }
-}
-
-interface MissedConnection {
-  /** When the first attempt began. */
-  readonly sinceMs: number;
-  readonly problems: readonly Problem[];
-  /** `undefined` after `reconnect.giveUpAfterMs`, or a duplicate client id. */
-  readonly retry: ClockTimer | undefined;
 }

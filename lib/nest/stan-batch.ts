@@ -26,6 +26,7 @@ import type { StanContext } from './stan-context.js';
  */
 export class StanBatch<Item, Tx = unknown> {
   private readonly options: ResolvedBatchOptions;
+  /** Also identifies the batch to its runs, since `this` may be a Proxy in one call and not in the next. */
   private readonly writes: BatchWrites;
   private readonly queue: Entry<Item>[] = [];
   /** The parts of failed writes, which go before `queue`. */
@@ -61,9 +62,9 @@ export class StanBatch<Item, Tx = unknown> {
     const added = new Promise<void>((resolve, reject) => {
       // Without an inbox, a unit test may pass a stub for the context.
       const run = isStanContext(context) ? context.getBatchRun() : undefined;
-      if (run?.staleItems.has(item) === true) throw run.requestRerun(this, 1) ?? run.staleItems.get(item);
+      if (run?.staleItems.has(item) === true) throw run.requestRerun(this.writes, 1) ?? run.staleItems.get(item);
       const record = this.createRecord(item, run, context);
-      const maxSize = run?.getMaxSize(this) ?? Infinity;
+      const maxSize = run?.getMaxSize(this.writes) ?? Infinity;
       const fail = (error: unknown): void => {
         // The handler may have ended without awaiting this.
         if (error instanceof BatchRerunError) ignoreRejection(added);
@@ -142,7 +143,8 @@ export class StanBatch<Item, Tx = unknown> {
       if (!isStale(entry)) reusable.push(entry);
       else if (entry.run?.isSuperseded() === true)
         this.settle(entry, { ...failure, error: entry.run.createRerunError() });
-      else this.settle(entry, { ...failure, error: entry.run?.requestRerun(this, entry.maxSize) ?? failure.error });
+      else
+        this.settle(entry, { ...failure, error: entry.run?.requestRerun(this.writes, entry.maxSize) ?? failure.error });
     }
     this.retries.unshift(...reusable);
   }

@@ -8,6 +8,7 @@ import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publis
 import { assertObjectIfSet } from '../core/options/read-options.js';
 import { isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
+import { DatabaseClock } from '../core/outbox/database-clock.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
 import type { StanEmitOptions } from '../core/payload/headers.js';
@@ -90,7 +91,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     if (!Array.isArray(given)) throw new InvalidOptionError('events', expected, given, { owner: method });
     const encodings = Array.from(events, async (event, index) => {
       if (!isObject(event)) throw new InvalidOptionError(`events[${index}]`, 'an object', event, { owner: method });
-      // `key` or `delayMs` next to `data` would otherwise be lost without a word.
+      // `key` or `delayMs` next to `data` would otherwise be ignored silently.
       const stray = Object.keys(event).find((name) => !['subject', 'data', 'options'].includes(name));
       if (stray !== undefined)
         throw new InvalidOptionError('events', expected, `events[${index}].${stray}`, { owner: method });
@@ -240,7 +241,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     };
   }
 
-  /** Makes up for a start that has not happened yet, without needing a second connection while the app holds one. */
+  /** Prepares the outbox if the app has not started yet. It uses `tx`, since the pool may have no second connection. */
   private async prepareWrite(tx: Tx, subject: string): Promise<void> {
     const { store } = this.open();
     if (!this.isPrepared) await (store.prepareInTransaction?.(tx, subject) ?? this.prepare());
@@ -396,28 +397,4 @@ function assertIndexable(subject: string, name: 'id' | 'key', value: string): vo
     );
   if (value.includes('\0'))
     throw new InvalidHeadersError(subject, `"${name}" contains a NUL character, which the outbox cannot store`);
-}
-
-/** The time by a database's clock, so that instances whose own clocks are wrong agree on when an event is due. */
-class DatabaseClock {
-  private measuredSkewMs: number | undefined;
-
-  get isSynchronized(): boolean {
-    return this.measuredSkewMs !== undefined;
-  }
-
-  /** How far the database's clock is ahead of this process's. */
-  get skewMs(): number {
-    return this.measuredSkewMs ?? 0;
-  }
-
-  /**
-   * The database reads its clock at some point during the call, which gives a range for the skew. The estimate moves only as far
-   * as needed to be in that range, so a slow response does not disturb it.
-   */
-  async synchronize(readClock: () => Promise<number>): Promise<void> {
-    const sentAtMs = Date.now();
-    const databaseMs = await readClock();
-    this.measuredSkewMs = Math.min(databaseMs - sentAtMs, Math.max(databaseMs - Date.now(), this.skewMs));
-  }
 }

@@ -1,10 +1,11 @@
-import { Observable, isObservable } from 'rxjs';
+import { Observable } from 'rxjs';
 
 import { ClientStan } from '../client-stan.js';
+import { ClientConnector } from '../client/client-connector.js';
 
-/** False for what a test has put in place of the client. An automatic mock may inherit from the class, but has no status. */
+/** False for a test's mock. An automatic mock may inherit from the class, but its constructor has not run. */
 export function isRealClient(client: unknown): boolean {
-  return client instanceof ClientStan && isObservable(client.status);
+  return client instanceof ClientStan && client.clientConnector instanceof ClientConnector;
 }
 
 /** Health and metrics leave a mock out, unless the test has given it a `status`. */

@@ -66,7 +66,9 @@ export class ServiceDiagnostics {
   }
 
   /** Nest registers all handlers of an app on one server, so this service takes over those of the others. */
-  takeOverHandlers(others: readonly ServiceDiagnostics[]): void {
+  takeOverHandlers(services: readonly ServiceDiagnostics[]): void {
+    // If several modules import this service, each may hold a different Proxy of it.
+    const others = services.filter(({ name }) => name !== this.name);
     const names = others.filter(({ isDelegated }) => !isDelegated).map(({ name }) => `"${name}"`);
     for (const other of others) other.isDelegated = true;
     if (names.length === 0) return;

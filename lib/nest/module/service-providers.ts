@@ -80,8 +80,8 @@ function createOutbox(settings: ServiceSettings, server: ServerStan, injected: C
   const isInHarness = testEnvironment.getStore() !== undefined;
   const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay, isInHarness });
   if (hasRelay) {
-    server.serverState.addProblemSource(client);
-    client.onDriverConnected = (driver) => server.serverState.servePublisherReports(driver);
+    server.serverState.addProblemSource(client.clientConnector);
+    client.clientConnector.onDriverConnected = (driver) => server.serverState.servePublisherReports(driver);
   }
   server.serverState.addProblemSource(outbox);
   server.serverLifecycle.appShutdown.afterDrain(() => outbox.onModuleDestroy());

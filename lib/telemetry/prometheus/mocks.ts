@@ -5,8 +5,8 @@ import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 
 /** An automatic mock has the method, but it may throw or return something else. */
-export function listProblems(source: { listProblems?(): readonly Problem[] }): readonly Problem[] {
-  const problems = tryInspect(() => source.listProblems?.());
+export function listProblems(source: { listProblems?(): readonly Problem[] } | undefined): readonly Problem[] {
+  const problems = tryInspect(() => source?.listProblems?.());
   return Array.isArray(problems) ? (problems as readonly Problem[]) : [];
 }
 

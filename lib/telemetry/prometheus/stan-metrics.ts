@@ -60,7 +60,10 @@ export class StanMetrics {
     const lags = new LagCollector(lag, this.servers);
     this.lags = lags;
     const outbox = new OutboxCollector(options.outbox);
-    const publishers = [...this.clients, ...toArray(options.outbox ?? [])];
+    const publishers = [
+      ...this.clients.map(({ clientConnector }) => clientConnector),
+      ...toArray(options.outbox ?? []),
+    ];
     const readState = () => ({ problems: publishers.flatMap(listProblems), handlers: [] });
     const serverStates = this.servers.flatMap((one) => getServerState(one) ?? []);
     this.stateSources = [...serverStates, { readState }];

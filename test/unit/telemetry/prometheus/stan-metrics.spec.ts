@@ -45,7 +45,7 @@ it.each([
   ['an outbox whose getters are not stubbed', { outbox: Object.create(StanOutbox.prototype) }],
   ['a client', { client }],
   ['a client whose stubs return nothing', { client: { ...client, pending: () => undefined } }],
-  ['a client whose stubs return objects', { client: { ...client, listProblems: () => ({}) } }],
+  ['a client whose stubs return objects', { client: { ...client, clientConnector: { listProblems: () => ({}) } } }],
   ['a server', { server }],
   ['a server with a stub for every property', { server: { ...server, serverState: () => undefined } }],
 ])('is scraped with a mock of %s', async (_, mocks) => {
