@@ -1,3 +1,5 @@
+import { describeInvalidFields } from './invalid-fields.js';
+
 /** Longer details would hide the rest of a log line. */
 const maxDetailLength = 2_000;
 
@@ -44,8 +46,11 @@ function callOn(owner: unknown, method: unknown): unknown {
 function detailText(given: object): string {
   if (Array.isArray(given))
     return given.every(isFieldError) ? given.flatMap(fieldTexts).join('; ') : JSON.stringify(given);
-  const { message } = given as { message?: unknown };
-  if (typeof message === 'string') return message;
+  const { message, errors } = given as { message?: unknown; errors?: unknown };
+  if (typeof message === 'string') {
+    const fields = describeInvalidFields(errors);
+    return message.includes(fields) ? message : `${message}: ${fields}`;
+  }
   if (!Object.keys(given).every((name) => httpFields.includes(name))) return JSON.stringify(given);
   if (Array.isArray(message) && message.every((line) => typeof line === 'string')) return message.join('; ');
   return JSON.stringify(given);

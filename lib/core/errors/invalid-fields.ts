@@ -1,0 +1,52 @@
+/**
+ * Formats the `errors` of a validation response as "path: message; …", or returns an empty string. It takes a list of
+ * issues, or messages by field. Only known properties of an issue are read, since others hold the rejected value.
+ */
+export function describeInvalidFields(errors: unknown): string {
+  if (!isRecord(errors)) return '';
+  // Zod's flattened errors have their fields one level down.
+  const byField = isRecord(errors['fieldErrors']) ? errors['fieldErrors'] : errors;
+  const lines =
+    Array.isArray(errors) || isSingleIssue(errors)
+      ? listIssues(errors, [])
+      : Object.entries(byField).flatMap(([field, issues]) => listIssues(issues, [field]));
+  const shown = lines.slice(0, maxIssues).map((line) => line.slice(0, maxIssueLength));
+  if (lines.length > maxIssues) shown.push(`and ${lines.length - maxIssues} more`);
+  return shown.join('; ');
+}
+
+const maxIssues = 10;
+const maxIssueLength = 180;
+
+/** Also ends the walk through an error that contains itself. */
+const maxDepth = 16;
+
+type Fields = Readonly<Record<string, unknown>>;
+
+function listIssues(issue: unknown, parent: readonly string[], depth = 0): string[] {
+  if (typeof issue === 'string') return [parent.length === 0 ? issue : `${parent.join('.')}: ${issue}`];
+  if (!isRecord(issue) || depth === maxDepth) return [];
+  if (Array.isArray(issue)) return issue.flatMap((item) => listIssues(item, parent, depth + 1));
+  const path = [...parent, ...getPath(issue)];
+  const { message, messages, error, errors, constraints, children } = issue;
+  const own = message ?? messages ?? error ?? errors ?? (isRecord(constraints) ? Object.values(constraints) : []);
+  const lines = [own, children].flatMap((part) => listIssues(part, path, depth + 1));
+  return lines.length === 0 && path.length > 0 ? [path.join('.')] : lines;
+}
+
+/** In Standard Schema, a segment of a path may be an object with a `key`. */
+function getPath({ path, property, field }: Fields): string[] {
+  return [path ?? property ?? field]
+    .flat()
+    .map((segment: unknown) => (isRecord(segment) ? segment['key'] : segment))
+    .filter((key) => typeof key === 'string' || typeof key === 'number')
+    .map(String);
+}
+
+function isSingleIssue(errors: Fields): boolean {
+  return getPath(errors).length > 0 && (typeof errors['message'] === 'string' || 'value' in errors);
+}
+
+function isRecord(value: unknown): value is Fields {
+  return typeof value === 'object' && value !== null;
+}
