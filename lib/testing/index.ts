@@ -1,4 +1,6 @@
 /* The entry point nestjs-stan/testing: an app and a broker for one test. */
+export { createStanContext } from './create-stan-context.js';
+export type { StanContextOptions } from './create-stan-context.js';
 export { FactMissingError } from './fact-log.js';
 export { StanTestHarness } from './stan-test-harness.js';
 export { harnessDefaults } from './harness-options.js';
