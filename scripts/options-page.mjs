@@ -99,7 +99,8 @@ const explainedElsewhere = {
   delayMs: '[Delays the event](../guide/delayed-events.md). Not with `at`.',
   at: 'Like `delayMs`, with a date.',
   ttlMs: 'The [time to live](scheduling.md#delayed-events).',
-  enableShutdownHooks: 'Whether signals start a [graceful shutdown](../guide/shutdown.md).',
+  enableShutdownHooks:
+    "Whether signals start a [graceful shutdown](../guide/shutdown.md), or a list of those that do. `true` and `[]` mean all of Nest's signals, including SIGHUP and SIGUSR2.",
   streams: "`'require'` if you [manage streams yourself](../operations/jetstream.md#streams).",
   declare: '[Streams for several subjects](../operations/jetstream.md#wildcards), each created when first needed.',
   consumers:

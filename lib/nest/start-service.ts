@@ -1,7 +1,9 @@
+import { ShutdownSignal } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { Server } from 'node:http';
 import { Server as NetServer } from 'node:net';
+import { constants } from 'node:os';
 
 import { ConnectFailedError, ConnectTimeoutError } from '../core/errors/connection.js';
 import { errorText } from '../core/errors/describe.js';
@@ -12,6 +14,7 @@ import { ServiceDiagnostics } from './module/service-diagnostics.js';
 import { namedServiceToken } from './module/named-service.js';
 import { createForeignModuleError } from './module/package-copies.js';
 import { testEnvironment } from './module/test-environment.js';
+import { listenOnce } from './patches/transport-starts.js';
 import { HttpConnections } from './shutdown/http-connections.js';
 
 /**
@@ -21,8 +24,8 @@ import { HttpConnections } from './shutdown/http-connections.js';
 export function startService(app: INestApplication, options: StartServiceOptions): Promise<void>;
 /**
  * Starts an app whose module imports `StanModule.forRoot()`: HTTP first, if there is a port, so that health checks work
- * from the start, then the event handlers. On SIGTERM running handlers and HTTP requests finish, and connections are then
- * closed, also those of Server-Sent Events.
+ * from the start, then the event handlers and any other transport that is not running yet. On SIGTERM running handlers
+ * and HTTP requests finish, and connections are then closed, also those of Server-Sent Events.
  * Set global pipes, guards and filters before calling it. Rejects with a `StanError` if the server is unreachable
  * for `reconnect.firstConnectTimeoutMs`; HTTP keeps running until the caller closes the app, and another call retries.
  * A service that only publishes does not wait for the server. If a signal shuts the app down first, it resolves.
@@ -54,11 +57,27 @@ export class StartServiceOptions {
   @Expect('a host name or an IP address', (value) => typeof value === 'string')
   readonly hostname?: string | undefined;
   /**
+   * The signals that shut the app down, as for Nest's `enableShutdownHooks()`. With true or an empty list these are all of
+   * Nest's signals, including SIGHUP and SIGUSR2.
    * Set it to false if the app handles signals itself; its handler must then call `app.close()`.
    * @defaultValue true
    */
-  @Expect('true or false', (value) => typeof value === 'boolean')
-  readonly enableShutdownHooks?: boolean | undefined;
+  @Expect(
+    "true or false, or a list of signals such as ['SIGTERM', 'SIGINT']",
+    (value) => typeof value === 'boolean' || (Array.isArray(value) && value.every(isCatchableSignal)),
+  )
+  readonly enableShutdownHooks?: boolean | readonly string[] | undefined;
+}
+
+/** Nest's own signals are accepted even if the platform lacks them, as Windows does. */
+function isCatchableSignal(value: unknown): boolean {
+  if (typeof value !== 'string') return false;
+  const signal = normalizeSignal(value);
+  return (signal in ShutdownSignal || signal in constants.signals) && signal !== 'SIGKILL' && signal !== 'SIGSTOP';
+}
+
+function normalizeSignal(name: string): NodeJS.Signals {
+  return name.trim().toUpperCase() as NodeJS.Signals;
 }
 
 /** The signals that ask a process to stop, among those that Nest's shutdown hooks listen to. */
@@ -73,13 +92,15 @@ async function startUnlessSignaled(
   service: ServiceDiagnostics,
   options: StartServiceOptions,
 ): Promise<void> {
-  if (options.enableShutdownHooks !== false) app.enableShutdownHooks();
+  const { enableShutdownHooks = true } = options;
+  const chosen = typeof enableShutdownHooks === 'boolean' ? [] : enableShutdownHooks.map(normalizeSignal);
+  if (enableShutdownHooks !== false) app.enableShutdownHooks(chosen);
   let received: NodeJS.Signals | undefined;
   const onSignal = (signal: NodeJS.Signals): void => {
     received = signal;
   };
   // A listener for any other signal would keep it from ending the process.
-  const handled = stopSignals.filter((signal) => process.listenerCount(signal) > 0);
+  const handled = [...new Set([...stopSignals, ...chosen])].filter((signal) => process.listenerCount(signal) > 0);
   for (const signal of handled) process.prependOnceListener(signal, onSignal);
   try {
     await start(app, service, options);
@@ -109,7 +130,7 @@ async function start(app: INestApplication, service: ServiceDiagnostics, options
     else await app.listen(port, hostname);
   }
   try {
-    await app.startAllMicroservices();
+    await Promise.all(app.getMicroservices().map(listenOnce));
   } catch (error) {
     throw withMissingVariables(error, missing);
   }

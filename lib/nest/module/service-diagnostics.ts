@@ -56,6 +56,17 @@ export class ServiceDiagnostics {
     });
   }
 
+  /** Nest passes the signal to no earlier hook, and a signal listener of our own could keep the process from ending. */
+  beforeApplicationShutdown(signal?: unknown): void {
+    if (typeof signal !== 'string' || !this.registration.isAttached() || !this.warnings.allows('signal')) return;
+    const text = `"${this.name}" is shutting down on ${signal}`;
+    if (signal === 'SIGTERM' || signal === 'SIGINT') this.log.log(text);
+    else
+      this.log.warn(
+        `${text}; if the app uses that signal for something else, set enableShutdownHooks to ['SIGTERM', 'SIGINT']`,
+      );
+  }
+
   /** Returns the running or successful start; a failed one can be retried. */
   startOnce(start: () => Promise<void>): Promise<void> {
     this.starting ??= start().catch((error: unknown) => {

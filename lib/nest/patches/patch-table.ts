@@ -24,6 +24,13 @@ export const nestPatches = {
     why: 'Nest replaces every unknown error with "Internal server error" before a transport sees it',
     ifMissing: 'the constructor throws STAN_INCOMPATIBLE_DEPENDENCY',
   },
+  transportStarts: {
+    target: 'NestMicroservice.prototype.listen and close',
+    scope: 'process',
+    appliedAt: 'new ServerStan()',
+    why: 'Nest does not record whether a microservice has been started',
+    ifMissing: 'startService() starts a running transport again',
+  },
   shutdownOrder: {
     target: 'NestApplicationContext.prototype.callDestroyHook and callBeforeShutdownHook; close() of the microservice',
     scope: 'process',

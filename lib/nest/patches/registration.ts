@@ -13,6 +13,7 @@ import { patchDefineMetadata } from './pattern-tracking.js';
 import { patchPipes } from './pipe-errors.js';
 import { patchShutdownOrder } from './shutdown-order.js';
 import type { ShutdownHooks } from './shutdown-order.js';
+import { patchTransportStarts } from './transport-starts.js';
 
 /**
  * Applies the process-wide patches that a server needs before Nest registers its handlers, to every copy of Nest that
@@ -23,6 +24,7 @@ export function patchNest(): void {
   patchDefineMetadata();
   for (const { BaseRpcExceptionFilter, NestMicroservice } of findNestCopies()) {
     patchBaseExceptionFilter(BaseRpcExceptionFilter.prototype);
+    patchTransportStarts(NestMicroservice.prototype);
     patchMethod<(this: Microservice) => unknown>(
       NestMicroservice.prototype,
       'registerListeners',

@@ -57,24 +57,46 @@ describe('startService', () => {
     await Promise.all([expect(starting).rejects.toMatchObject({ code: 'STAN_CLOSED' }), app.close()]);
   });
 
-  it.each([
-    [{}, 1],
-    [{ enableShutdownHooks: false }, 0],
-  ])('with %o adds %i listeners for SIGTERM', async (options, added) => {
+  async function createPublisher() {
     const module = await Test.createTestingModule({ imports: [StanModule.forRoot({ service: 'orders' })] })
       .overrideProvider(ClientStan)
       .useValue({})
       .compile();
-    const app = module.createNestApplication({ logger: false });
+    const logger = collectingLogger();
+    const app = module.createNestApplication({ logger });
     cleanUpAfterTest(() => app.close());
-    const before = process.listenerCount('SIGTERM');
+    return { app, log: logger.lines };
+  }
+
+  it.each([
+    [{}, [1, 1]],
+    [{ enableShutdownHooks: false }, [0, 0]],
+    [{ enableShutdownHooks: [] }, [1, 1]],
+    [{ enableShutdownHooks: ['sigterm', 'SIGINT'] }, [1, 0]],
+  ])('with %j adds %j listeners for SIGTERM and SIGHUP', async (options, added) => {
+    const { app } = await createPublisher();
+    const countListeners = () => ['SIGTERM', 'SIGHUP'].map((signal) => process.listenerCount(signal));
+    const before = countListeners();
     await startService(app, options);
-    expect(process.listenerCount('SIGTERM') - before).toBe(added);
+    expect(countListeners().map((count, index) => count - before[index])).toEqual(added);
+  });
+
+  it.each([
+    ['SIGTERM', [{ level: 'log', text: expect.stringMatching(/on SIGTERM(?!;)/) }]],
+    ['SIGHUP', [{ level: 'warn', text: expect.stringMatching(/on SIGHUP; .*enableShutdownHooks/) }]],
+    [undefined, []],
+  ])('logs the signal of a shutdown, if there is one: %s', async (signal, lines) => {
+    const { app, log } = await createPublisher();
+    await startService(app);
+    await app.close(signal);
+    expect(log.filter(({ text }) => text.includes('shutting down'))).toEqual(lines);
   });
 
   it.each([
     [{ enableShutdownHook: false }, /did you mean "enableShutdownHooks"/],
     [{ enableShutdownHooks: 'never' }, /"enableShutdownHooks" of startService\(\): expected true or false/],
+    [{ enableShutdownHooks: ['SIGTREM'] }, /a list of signals/],
+    [{ enableShutdownHooks: ['SIGKILL'] }, /a list of signals/],
   ])('rejects the options %o', async (options, message) => {
     await expect(startService({} as INestApplication, options as never)).rejects.toThrow(message);
   });
