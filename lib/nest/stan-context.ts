@@ -22,12 +22,15 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
     setBrand(this, 'StanContext');
   }
 
-  private headers: ReadonlyMap<string, string> | undefined = undefined;
+  /** Not named `headers`, by which monitoring agents recognize an HTTP request. */
+  private mergedHeaders: ReadonlyMap<string, string> | undefined = undefined;
   private readonly batchScope: BatchScope | undefined;
   /** Set once this run has added to a batch, or if it is a rerun. @internal */
   batchRun: BatchRun | undefined = undefined;
   /** Whether the transport is waiting for the handler's promise. @internal */
   isAwaited = false;
+  /** Set once Nest has passed an error of this run to the exception filters. @internal */
+  filtered: { readonly error: unknown; hasFilterFailed: boolean } | undefined = undefined;
 
   /** @internal */
   constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {
@@ -50,6 +53,11 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /** The subject (STAN: channel) the event was published on. */
   getSubject(): string {
     return this.args[0].message.subject;
+  }
+
+  /** The same as `getSubject()`. Monitoring agents such as `@nestjs/observe` name an operation by it. */
+  getPattern(): string {
+    return this.getSubject();
   }
 
   /** The event's sequence number, from 1; the same in every delivery. */
@@ -88,8 +96,8 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
    */
   getHeaders(): ReadonlyMap<string, string> {
     const [{ message, headers }] = this.args;
-    this.headers ??= mergeHeaders(message.headerText, headers);
-    return this.headers;
+    this.mergedHeaders ??= mergeHeaders(message.headerText, headers);
+    return this.mergedHeaders;
   }
 
   /** One header, or `undefined`. */

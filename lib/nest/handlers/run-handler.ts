@@ -8,6 +8,7 @@ import { DecodedEvent } from '../../core/payload/codec.js';
 import { getDirectCall, isThenable } from '../patches/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
 import { StanContext } from '../stan-context.js';
+import type { FilterWarnings } from './filter-warnings.js';
 import type { SubscribableHandler } from './handlers.js';
 import { runBetweenHooks } from './processing-hooks.js';
 import type { ProcessingHooks } from './processing-hooks.js';
@@ -24,26 +25,27 @@ export class HandlerRunner {
    * @param transaction - set if the handler has the option `version` or `inbox`
    */
   run(
-    { handler, observer, batchScope }: ObservedHandler,
+    observed: ObservedHandler,
     sequence: number,
     data: unknown,
     delivery: HandlerDelivery,
     transaction?: unknown,
   ): Promise<void> | undefined {
+    const { handler, observer, batchScope } = observed;
     const context = new StanContext(delivery, transaction, batchScope);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
-    if (!observer.isOn()) return this.runToEnd(handler, data, context, delivery);
-    const run = (): Promise<void> => this.runToEnd(handler, data, context, delivery) ?? Promise.resolve();
+    if (!observer.isOn()) return this.runToEnd(observed, data, context, delivery);
+    const run = (): Promise<void> => this.runToEnd(observed, data, context, delivery) ?? Promise.resolve();
     return observer.observe(sequence, this.toAttributes(handler, delivery, context), run);
   }
 
   /** Runs a handler again for a `StanBatch` that needs fresh items; see `BatchRun`. */
-  async rerun(handler: SubscribableHandler, decoding: unknown, previous: BatchRun): Promise<void> {
+  async rerun(observed: ObservedHandler, decoding: unknown, previous: BatchRun): Promise<void> {
     const decoded = await decoding;
     const { scope, delivery } = previous;
     const context = new StanContext(delivery, undefined, scope);
     context.batchRun = new BatchRun(scope, delivery, context, previous);
-    await this.runToEnd(handler, decoded instanceof DecodedEvent ? decoded.data : decoded, context, delivery);
+    await this.runToEnd(observed, decoded instanceof DecodedEvent ? decoded.data : decoded, context, delivery);
   }
 
   /**
@@ -51,7 +53,7 @@ export class HandlerRunner {
    * would otherwise commit half a job.
    */
   private runToEnd(
-    handler: SubscribableHandler,
+    { handler, filterWarnings }: ObservedHandler,
     data: unknown,
     context: StanContext,
     delivery: HandlerDelivery,
@@ -67,14 +69,17 @@ export class HandlerRunner {
       () => {
         context.isAwaited = false;
         const rerun = context.batchRun?.ended(false);
-        if (rerun === undefined) delivery.handlerReturned();
-        return rerun;
+        if (rerun !== undefined) return rerun;
+        delivery.handlerReturned();
+        filterWarnings.onSuccess(context);
+        return undefined;
       },
       (error: unknown) => {
         context.isAwaited = false;
         const rerun = context.batchRun?.ended(true);
-        if (rerun === undefined) throw delivery.handlerThrew(error);
-        return rerun;
+        if (rerun !== undefined) return rerun;
+        filterWarnings.onFailure(context, error);
+        throw delivery.handlerThrew(error);
       },
     );
   }
@@ -119,6 +124,7 @@ export interface ObservedHandler {
   readonly handler: SubscribableHandler;
   readonly observer: HandleObserver;
   readonly batchScope: BatchScope;
+  readonly filterWarnings: FilterWarnings;
 }
 
 /** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */

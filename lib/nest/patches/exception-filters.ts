@@ -81,15 +81,22 @@ function passFailures(handle: Handle): Handle {
   return function (exception, host, ...rest) {
     // The filter may convert the error to a string, which does not say whether a retry can succeed.
     const context = (host as Partial<ArgumentsHost>).getArgByIndex?.<unknown>(1);
-    if (isStanContext(context)) (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);
-    else if (isRequestContext(context)) recordException(context, exception);
+    const filtered = { error: exception, hasFilterFailed: false };
+    if (isStanContext(context)) {
+      (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);
+      context.filtered ??= filtered;
+    } else if (isRequestContext(context)) recordException(context, exception);
     const check = (result: unknown): unknown =>
       isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
+    const onThrow = (thrown: unknown): unknown => {
+      filtered.hasFilterFailed = thrown !== exception;
+      return failWith(thrown);
+    };
     try {
       const result = handle.call(this, exception, host, ...rest);
-      return isPromise(result) ? result.then(check, failWith) : check(result);
+      return isPromise(result) ? result.then(check, onThrow) : check(result);
     } catch (thrown) {
-      return failWith(thrown);
+      return onThrow(thrown);
     }
   };
 }

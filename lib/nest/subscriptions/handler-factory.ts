@@ -22,6 +22,7 @@ import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import { systemClock } from '../../core/util/clock.js';
 import { BatchScopes } from '../handlers/batch-scopes.js';
+import { FilterWarnings } from '../handlers/filter-warnings.js';
 import { exceptionClassifier } from '../handlers/exceptions.js';
 import { createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
@@ -77,13 +78,17 @@ export class HandlerFactory {
     const batchScopes = new BatchScopes(handlers, { clock: this.context.clock, problems: this.problems }, (handler) =>
       this.openBatchInbox(handler, store ?? this.batchStore),
     );
-    const observe = (handler: SubscribableHandler): ObservedHandler => ({
-      handler,
-      observer: new HandleObserver(this.telemetry),
-      batchScope: batchScopes.create(handler, async (previous) =>
-        this.runner.rerun(handler, createDecode(handler, decoder)(previous.delivery.message), previous),
-      ),
-    });
+    const observe = (handler: SubscribableHandler): ObservedHandler => {
+      const observed: ObservedHandler = {
+        handler,
+        observer: new HandleObserver(this.telemetry),
+        batchScope: batchScopes.create(handler, async (previous) =>
+          this.runner.rerun(observed, createDecode(handler, decoder)(previous.delivery.message), previous),
+        ),
+        filterWarnings: new FilterWarnings(handler.name, (text) => this.context.events.log.warn(text)),
+      };
+      return observed;
+    };
     const gated = new Map(
       transactional.map((handler) => [
         handler,

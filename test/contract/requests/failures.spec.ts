@@ -38,7 +38,7 @@ const throwing = (exception: unknown) => () => {
   throw exception;
 };
 
-/** As in docs/reference/failures.md. */
+/** As in docs/guide/configuration.md. */
 @Catch()
 class CatchAll {
   catch(exception: unknown, host: ArgumentsHost) {

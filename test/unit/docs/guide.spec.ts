@@ -3,11 +3,13 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Controller } from '@nestjs/common';
+import { APP_FILTER } from '@nestjs/core';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { IsString } from 'class-validator';
 import { expect, it } from 'vitest';
 import { ClientStan, NonRetriableException, StanContext, StanEventPattern } from 'nestjs-stan';
+import { listenerFor } from '../../support/contract.js';
 import { runCommand } from '../../support/run-command.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
 import {
@@ -50,6 +52,17 @@ describePages('docs/guide', {
       const { error, virtualMs } = await harness.failed('order:placed', ({ id }) => id === '17');
       expect(error).toMatchObject({ name: 'HandlerTimeoutError' });
       expect(virtualMs).toBeGreaterThanOrEqual(60_000);
+    });
+
+    it.for(['catch', 'async catch'])("the filter with %s() passes a handler's error on", async (method) => {
+      const code = blocks().find((block) => block.includes('@Catch()'));
+      const { AllExceptionsFilter } = await importCode(code.replace('override catch', `override ${method}`));
+      const error = new Error('the warehouse is busy');
+      const controllers = [listenerFor('order:paid', {}, () => Promise.reject(error))];
+      const providers = [{ provide: APP_FILTER, useClass: AllExceptionsFilter }];
+      const harness = await startModule(createService({ controllers, providers }));
+      await harness.emit('order:paid', {});
+      expect((await harness.failed('order:paid')).error).toBe(error);
     });
   },
 
@@ -373,6 +386,7 @@ describePages('docs/guide', {
       @Module({ imports: [StanModule.forRoot({ service: 'orders' })], controllers: [Listener], providers: [Database] })
       export class AppModule {}`;
     const { AppModule, Database } = await importCode(app, blocks()[0]);
+    await importCode(blocks().find((block) => block.includes('createStanContext')));
 
     it('fails with the timeline that the page shows', async () => {
       const module = Test.createTestingModule({ imports: [AppModule] });

@@ -2,6 +2,7 @@ import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 
 import { StanContext } from '../../../lib/index.js';
+import { createStanContext } from '../../../lib/testing/index.js';
 import { FakeMessage } from '../../support/fake-driver.js';
 
 describe('a logged StanContext', () => {
@@ -15,5 +16,13 @@ describe('a logged StanContext', () => {
     expect(JSON.parse(JSON.stringify(['data', context]))).toEqual(['data', expect.objectContaining(shown)]);
     expect(inspect(context, { depth: Infinity })).toContain("subject: 'ticket'");
     expect(inspect(context, { depth: Infinity })).not.toContain('secret');
+  });
+});
+
+describe('a StanContext in a monitoring agent', () => {
+  it('has a pattern, and does not look like an HTTP request', () => {
+    const context = createStanContext({ subject: 'ticket', id: 'a' });
+    expect([context.getPattern(), context.getMetadata()]).toEqual(['ticket', { id: 'a' }]);
+    expect('headers' in context).toBe(false);
   });
 });

@@ -1,0 +1,59 @@
+import { UseFilters } from '@nestjs/common';
+import { EMPTY, throwError } from 'rxjs';
+import { describe, expect, it } from 'vitest';
+import { listenerFor, upTo } from '../../../support/contract.js';
+import { startFakeApp } from '../../../support/fake-app.js';
+import { eventually } from '../../../support/wait.js';
+
+/** Delivers one event per message to a handler that fails with that message. */
+async function failBehind(filter, messages = ['sold out'], handle = (text) => Promise.reject(new Error(text))) {
+  const controllers = [listenerFor('placed', {}, handle, [UseFilters({ catch: filter })])];
+  const { server, driver, warnings } = await startFakeApp({ controllers });
+  const outcomes: string[] = [];
+  server.on('handled', () => outcomes.push('acked'));
+  server.on('handlerError', () => outcomes.push('failed'));
+  for (const message of messages) driver.subscriptionOf('placed').deliver({ data: JSON.stringify(message) });
+  await eventually(() => outcomes.length === messages.length);
+  return { outcomes, warnings: warnings() };
+}
+
+const swallowed = [expect.stringMatching(/^Listener.handle: event 1 of "placed" .* swallowed .*: sold out/)];
+const replaced = [expect.stringMatching(/threw another error .*: sold out/)];
+const respond = (_error, host) => host.switchToHttp().getResponse().status(500);
+
+describe("a handler's error behind an exception filter", () => {
+  it.each([
+    ['resolves with nothing', async () => undefined, 'acked', swallowed],
+    ['returns EMPTY', () => EMPTY, 'acked', swallowed],
+    ['throws an error of its own', respond, 'failed', replaced],
+    ['rejects with an error of its own', async (error, host) => respond(error, host), 'failed', replaced],
+  ])('is logged if the filter %s', async (_name, filter, outcome, warnings) => {
+    expect(await failBehind(filter)).toEqual({ outcomes: [outcome], warnings });
+  });
+
+  it('is logged if it comes from an observable', async () => {
+    const { warnings } = await failBehind(
+      () => EMPTY,
+      ['sold out'],
+      (text) => throwError(() => new Error(text)),
+    );
+    expect(warnings).toEqual(swallowed);
+  });
+
+  it.each([
+    ['returns nothing synchronously', () => undefined],
+    ['rethrows it', (error) => Promise.reject(error)],
+    ['wraps its message', (error) => Promise.reject(new Error(`no order: ${error.message}`))],
+    ['converts it with throwError()', () => throwError(() => 'no order')],
+  ])('causes no warning if the filter %s', async (_name, filter) => {
+    expect(await failBehind(filter)).toEqual({ outcomes: ['failed'], warnings: [] });
+  });
+
+  it.each([
+    ['equal', () => 'sold out', [1, 10]],
+    ['different', (index) => `no seat ${index}`, [1, 2, 3, 4, 5, 10]],
+  ])('is logged for only a few of 30 %s errors', async (_name, toMessage, counts) => {
+    const { warnings } = await failBehind(() => EMPTY, upTo(30).map(toMessage));
+    expect(warnings.map((text) => Number(/(\d+) hidden/.exec(text)[1]))).toEqual(counts);
+  });
+});
