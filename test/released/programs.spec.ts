@@ -30,6 +30,7 @@ const programs = [
     release: '0.4.0',
     name,
   })),
+  ...['groups', 'requests', 'stores', 'reports', 'types'].map((name) => ({ release: '0.5.0', name })),
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
