@@ -30,7 +30,11 @@ const sets = {
   'newest-mongoose-8': { dependencies: { mongoose: '8' }, filter: onlyMongoose },
   'oldest-mongoose-9': { dependencies: { mongoose: '9.0.0' }, filter: onlyMongoose },
 };
-const tests = ['--project', 'stores', 'test/stores/habits.spec.ts', 'test/stores/mongoose.spec.ts'];
+const tests = [
+  '--project',
+  'stores',
+  ...['habits', 'mongoose', 'mongodb-rollback'].map((name) => `test/stores/${name}.spec.ts`),
+];
 
 // MikroORM compares its version with the packages of the working directory.
 process.env.MIKRO_ORM_ALLOW_VERSION_MISMATCH = '1';

@@ -3,6 +3,7 @@
 import mongoose from 'mongoose';
 import { fromMongoose, MongoEventStore } from 'nestjs-stan/mongodb';
 import { describe, expect, it, vi } from 'vitest';
+import { UnfinishedHandlerError, withRunningHandler } from '../../lib/core/errors/delivery.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { latch } from '../support/wait.js';
@@ -76,6 +77,32 @@ describeWithMongo('a transaction on mongoose', () => {
     ended.open();
     await expect(late).rejects.toMatchObject({ name: expect.stringMatching(/^Mongo/) });
     expect(await Row.countDocuments()).toBe(0);
+  });
+
+  it("reads committed documents after the work's own rollback", async () => {
+    const { Row, store } = await open();
+    const { _id } = await Row.create({ name: 'first' });
+    const failing = store.transaction(async (session) => {
+      await Row.create({ _id, name: 'second' }).catch(() => session.abortTransaction());
+      throw new Error(`taken by ${(await Row.findById(_id))?.name}`);
+    });
+    await expect(failing).rejects.toThrow('taken by first');
+  });
+
+  it('rejects the save() of a handler that has rolled back and was then given up', async () => {
+    const { Row, store } = await open();
+    await Row.create({ name: 'old' });
+    const ended = latch();
+    let row;
+    const failing = store.transaction(async (session) => {
+      row = await Row.findOne().session(session);
+      await session.abortTransaction();
+      throw withRunningHandler(new UnfinishedHandlerError('paid', 1, 1), ended.promise);
+    });
+    await expect(failing).rejects.toBeInstanceOf(UnfinishedHandlerError);
+    await expect(row.set({ name: 'new' }).save()).rejects.toMatchObject({ name: 'MongoServerError' });
+    ended.open();
+    expect(await Row.find().lean()).toMatchObject([{ name: 'old' }]);
   });
 
   it('fails as rolled back, without a rerun, if the work lets the rejection of such a write escape', async () => {

@@ -6,6 +6,8 @@ export interface MongoSession {
   readonly hasEnded?: boolean;
   readonly loadBalanced?: boolean;
   readonly id?: unknown;
+  readonly snapshotEnabled?: boolean;
+  readonly supports?: { readonly causalConsistency: boolean };
   startTransaction(options: object): void;
   inTransaction(): boolean;
   commitTransaction(): Promise<unknown>;

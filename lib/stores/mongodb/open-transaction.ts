@@ -34,11 +34,12 @@ export class OpenTransaction implements TransactionLifecycle<unknown> {
     session.startTransaction(transactionOptions);
     this.begun = session.transaction;
     const abort = session.abortTransaction.bind(session);
-    // After the driver's own rollback, the handler's writes would autocommit.
-    session.abortTransaction = (...args) => {
-      if (this.wasEndedByWork()) return abort(...args);
+    session.abortTransaction = async (...args) => {
+      if (!this.isRolledBackByWork && this.wasEndedByWork()) return abort(...args);
       this.isRolledBackByWork = true;
-      return this.abortOnServer();
+      if (session.inTransaction()) await this.abortOnServer();
+      // Once the driver has left the transaction too, reads work again, but a writable session would autocommit.
+      return makeReadOnly(session) ? abort(...args).catch(() => undefined) : undefined;
     };
   }
 
@@ -69,13 +70,13 @@ export class OpenTransaction implements TransactionLifecycle<unknown> {
 
   /** Whether the server has rejected an operation because the handler had rolled back by itself. */
   isRejectedAfterRollback(error: unknown): boolean {
-    return this.isRolledBackByWork && hasCode(error, noSuchTransaction);
+    return this.isRolledBackByWork && hasCode(error, noSuchTransaction, invalidOptions);
   }
 
   /** Undoes the records if the handler has committed them itself, and resolves with true in that case. */
   async undo(): Promise<boolean> {
     if (this.isRolledBackByWork || !this.wasEndedByWork() || !(await this.areStored())) return false;
-    for (const { undo: takeBack } of this.records.reverse()) await takeBack();
+    for (const record of this.records.reverse()) await record.undo();
     return true;
   }
 
@@ -108,6 +109,7 @@ export class OpenTransaction implements TransactionLifecycle<unknown> {
    */
   private async abandon(): Promise<void> {
     const { session, admin } = this;
+    if (this.isRolledBackByWork && !session.inTransaction()) return;
     // Behind a load balancer, only ending the session returns its connection to the pool.
     if (!session.inTransaction() || session.loadBalanced === true) return this.end();
     // The abort alone would wait for an operation that is running.
@@ -115,7 +117,7 @@ export class OpenTransaction implements TransactionLifecycle<unknown> {
     await this.abortOnServer();
   }
 
-  /** The driver goes on sending the session's operations in the transaction, and the server rejects them. Never rejects. */
+  /** The driver keeps sending the session's operations in the transaction, and the server rejects them. Never rejects. */
   private async abortOnServer(): Promise<void> {
     const { session, admin } = this;
     await admin.command({ abortTransaction: 1 }, { session, readPreference: 'primary' }).catch(() => undefined);
@@ -141,6 +143,22 @@ export interface StoredRecord {
   readonly isStored: () => Promise<boolean>;
   readonly undo: () => Promise<unknown>;
 }
+
+/**
+ * Turns a session into a snapshot session, whose writes the server rejects. Returns false if the driver does not allow that.
+ * Causal consistency must be off, since its read concern would replace `snapshot`, and writes would commit.
+ */
+function makeReadOnly(session: MongoSession): boolean {
+  if (session.supports === undefined || session.snapshotEnabled === undefined) return false;
+  // mongodb 5 has a getter, and keeps the value under a symbol.
+  const symbol = Object.getOwnPropertySymbols(session).find(({ description }) => description === 'snapshotEnabled');
+  return (
+    Reflect.set(session.supports, 'causalConsistency', false) && Reflect.set(session, symbol ?? 'snapshotEnabled', true)
+  );
+}
+
+/** The server's error code for a write in a snapshot session. */
+const invalidOptions = 72;
 
 /**
  * For a connection that stays silent. The driver may select a server twice, for 30 s each, and a commit waits for a running
