@@ -7,7 +7,7 @@ import { PostgresEventStore, fromDrizzle, fromKnex, fromMikroOrm, fromPg, fromTy
 import type { StanSql } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -17,6 +17,11 @@ import { startServiceApp } from '../support/service-app.js';
 
 const postgres = usePostgres();
 const { adapters, createPool, createDataSource } = createLibraries(cleanUpAfterTest);
+
+beforeEach(() => {
+  vi.stubEnv('NODE_ENV', 'production');
+  return () => vi.unstubAllEnvs();
+});
 
 async function check<Tx>(sql: StanSql<Tx>) {
   const store = new PostgresEventStore(sql, { schema: postgres.schema(), migrate: 'off' });
@@ -49,6 +54,15 @@ describe('the check of an adapter', () => {
     expect((await check(await createDrizzleOnClient())).error).toMatchObject({ found: 'sharedConnection' });
   });
 
+  it('only warns about either finding under NODE_ENV=test', async () => {
+    vi.stubEnv('NODE_ENV', 'test');
+    const pool = createPool(postgres.url);
+    const query = async (_tx, text: string) => (await pool.query(text)).rows;
+    const expected = { error: undefined, warning: expect.stringContaining('STAN_UNSAFE_ADAPTER') };
+    expect(await check({ ...fromPg(pool), query })).toMatchObject(expected);
+    expect(await check(await createDrizzleOnClient())).toMatchObject(expected);
+  });
+
   it('passes a store that runs inside a transaction of a test', async () => {
     const db = knex({ client: 'pg', connection: postgres.url });
     cleanUpAfterTest(() => db.destroy());
@@ -64,12 +78,17 @@ describe('the check of an adapter', () => {
     await runner.rollbackTransaction();
   });
 
-  it('only warns if transactions share the one connection of PGlite', async () => {
+  it.each([
+    ['0.2.17', 'PostgreSQL 16.4 on x86_64-pc-linux-gnu'],
+    ['0.4.6', 'PostgreSQL 17.5 on wasm32-unknown-linux-gnu'],
+    ['0.6.4', 'PostgreSQL 19.0 (PGlite 0.6.4) on wasm32-unknown-emscripten'],
+  ])('only warns if transactions share the one connection of PGlite %s', async (_, platform) => {
+    const compiler = 'emcc (Emscripten gcc/clang-like replacement + linker emulating GNU ld)';
     const schema = postgres.schema();
     await postgres.pool.query(`
       CREATE SCHEMA ${schema};
       CREATE FUNCTION ${schema}.version() RETURNS text LANGUAGE sql
-        AS $$ SELECT 'PostgreSQL 17.5 on wasm32-unknown-emscripten' $$`);
+        AS $$ SELECT '${platform}, compiled by ${compiler}' $$`);
     const { error, warning } = await check(await createDrizzleOnClient(`-c search_path=${schema},pg_catalog`));
     expect(error).toBeUndefined();
     expect(warning).toContain('PGlite');

@@ -24,7 +24,7 @@ export async function checkAdapter<Tx>(sql: StanSql<Tx>): Promise<AdapterFinding
     const [[id, level, defaultLevel, version = ''], [laterId]] = await probe();
     // A stub of an adapter returns no rows.
     if (level === undefined || defaultLevel === undefined) return {};
-    if (id !== laterId) return { error: new UnsafeAdapterError('noTransaction') };
+    if (id !== laterId) return toFindings(new UnsafeAdapterError('noTransaction'));
     const [[nextId]] = await probe();
     // Both ran inside a transaction of the app, as in a test that is rolled back. Concurrent savepoints could abort it.
     if (nextId === id) return {};
@@ -32,11 +32,17 @@ export async function checkAdapter<Tx>(sql: StanSql<Tx>): Promise<AdapterFinding
     if (oneId !== otherId)
       return { warning: checkIsolation(level, sql.configuredIsolation?.toLowerCase() ?? defaultLevel) };
     // PGlite, which tests use, cannot have a second connection.
-    return version.includes('emscripten')
+    return /emscripten/i.test(version)
       ? { warning: sharedPglite }
-      : { error: new UnsafeAdapterError('sharedConnection') };
+      : toFindings(new UnsafeAdapterError('sharedConnection'));
   };
   return withStoreTimeout(check).catch(() => ({}));
+}
+
+/** A test suite may use one connection on purpose, and begin each test's transaction only after the start. */
+function toFindings(error: UnsafeAdapterError): AdapterFindings {
+  if (process.env['NODE_ENV'] !== 'test') return { error };
+  return { warning: `without NODE_ENV=test, the start would fail with ${error.code}: ${error.message}` };
 }
 
 function checkIsolation(actual: string, wanted: string): string | undefined {
