@@ -131,6 +131,29 @@ contract('a service', (t) => {
     expect(getWarnings().join()).not.toContain('secret');
   });
 
+  it('warns once for each of the first ten tables that a handler writes outside of its transaction', async () => {
+    const [pool, subject] = [createPool(postgres.url), fresh('paid')];
+    const tables = await Promise.all(upTo(11).map(createTable));
+    let runs = 0;
+    @Controller()
+    class Payments {
+      @StanEventPattern(subject, { inbox, concurrency: 1 })
+      async paid() {
+        for (const { table, insert } of runs === 0 ? tables.slice(0, 1) : tables) {
+          await pool.query(insert('a'));
+          await pool.query(`DELETE FROM ${table}`);
+        }
+        runs += 1;
+      }
+    }
+    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
+    const getWarnings = await start(store, Payments, subject, 2);
+    await t.eventually(() => runs === 2);
+    expect(getWarnings()).toEqual(
+      tables.slice(0, 10).map(({ table }) => expect.stringContaining(`INSERT on ${table}`)),
+    );
+  });
+
   it.each([
     ['interceptor', () => UseInterceptors(new ClsInterceptor({}))],
     ['guard', () => UseGuards(new ClsGuard({}))],

@@ -1,8 +1,9 @@
 import type { StanEventStore } from '../store/event-store.js';
+import { WarningFilter } from '../util/warning-filter.js';
 
-/** Warns once for each handler that writes outside of its transaction, and then stops watching that handler. */
+/** Warns once for each handler and each table to which it writes outside of its transaction. */
 export class EscapedWrites {
-  private readonly reported = new Set<string>();
+  private readonly filters = new Map<string, WarningFilter>();
 
   constructor(
     private readonly store: StanEventStore,
@@ -10,16 +11,29 @@ export class EscapedWrites {
   ) {}
 
   /** Calls `handler`, which runs in `tx`. */
-  watch(name: string, tx: unknown, handler: () => Promise<void>): Promise<void> {
-    if (this.store.watchWrites === undefined || this.reported.has(name)) return handler();
-    return this.store.watchWrites(tx, handler, (write) => {
-      if (this.reported.has(name)) return;
-      this.reported.add(name);
-      this.warn(
-        `${name} wrote outside of its transaction (${write}), so a rollback does not undo that write and a retry repeats it: ` +
-          'unless that is intended, write through the transaction. Common causes are an injected repository or client, a nested ' +
-          "store.transaction(), MikroORM's @CreateRequestContext(), and a new context of nestjs-cls",
-      );
-    });
+  async watch(name: string, tx: unknown, handler: () => Promise<void>): Promise<void> {
+    if (this.store.watchWrites === undefined) return handler();
+    let running: Promise<void> | undefined;
+    await this.store.watchWrites(
+      tx,
+      () => (running = handler()),
+      (write, table) => this.report(name, write, table),
+    );
+    // A mock of the store does not call the handler.
+    if (running === undefined) await handler();
+  }
+
+  private report(name: string, write: string, table = write): void {
+    const filter = this.filters.get(name) ?? new WarningFilter(maxTablesPerHandler);
+    this.filters.set(name, filter);
+    if (!filter.allows(table)) return;
+    this.warn(
+      `${name} wrote outside of its transaction (${write}), so a rollback does not undo that write and a retry repeats it: ` +
+        'unless that is intended, write through the transaction. Common causes are an injected repository or client, a nested ' +
+        "store.transaction(), MikroORM's @CreateRequestContext(), and a new context of nestjs-cls",
+    );
   }
 }
+
+/** Table names may come from data, as with a schema per tenant. */
+const maxTablesPerHandler = 10;

@@ -31,7 +31,9 @@ export function sendWatched(args: unknown[], query: (args: unknown[]) => unknown
     // Several statements in one string have a result each.
     const results = [result].flat() as ({ readonly command?: string } | undefined)[];
     const command = results.map((one) => one?.command ?? '').find((tag) => writeTags.has(tag));
-    if (command !== undefined) onEscape(describeWrite(command, getStatementText(args[0])));
+    if (command === undefined) return result;
+    const table = tablePattern.exec(getStatementText(args[0]))?.[1];
+    onEscape(table === undefined ? command : `${command} on ${table}`, table);
     return result;
   };
   const sent = query(bindCallback(args, check));
@@ -53,11 +55,6 @@ export function bindCallback(args: unknown[], onResult?: (result: unknown) => vo
 }
 
 /** Takes only the table from the text, since MikroORM and hand-written SQL put values into it. */
-function describeWrite(command: string, text: string): string {
-  const table = /^\s*(?:insert\s+into|update|delete\s+from|merge\s+into)\s+(?:only\s+)?([\w".]{1,130})/i.exec(
-    text,
-  )?.[1];
-  return table === undefined ? command : `${command} on ${table}`;
-}
+const tablePattern = /^\s*(?:insert\s+into|update|delete\s+from|merge\s+into)\s+(?:only\s+)?([\w".]{1,130})/i;
 
 const writeTags = new Set(['INSERT', 'UPDATE', 'DELETE', 'MERGE']);
