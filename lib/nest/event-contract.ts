@@ -1,3 +1,4 @@
+import type { PayloadIssue } from '../core/errors/publish.js';
 import type { InboxOptions, VersionOptions } from '../core/options/exactly-once.js';
 import type { StanPublishContract } from '../core/options/publish.js';
 import { assertObjectIfSet } from '../core/options/read-options.js';
@@ -64,9 +65,10 @@ export class EventContract<
     KeyData = PayloadFitting<THandled, Subject>,
     VersionData = PayloadFitting<THandled, Subject>,
     IdData = PayloadFitting<THandled, Subject>,
+    Missing extends null | undefined = never,
   >(
     subject: Subject,
-    options: ContractHandlerOptions<LaneData, KeyData, VersionData, IdData> = {},
+    options: ContractHandlerOptions<LaneData, KeyData, VersionData, IdData, Missing> = {},
     transport: symbol = STAN_TRANSPORT,
   ): EventHandlerDecorator<PayloadFitting<THandled, Subject>> => {
     assertObjectIfSet(options, '@EventPattern');
@@ -109,7 +111,7 @@ export class EventContract<
   }
 
   /** @internal */
-  recheck(subject: string, decoded: unknown): unknown {
+  recheck(subject: string, decoded: unknown): Promise<readonly PayloadIssue[] | undefined> {
     return this.rules.recheck(subject, decoded);
   }
 
@@ -121,26 +123,30 @@ export class EventContract<
 
 /**
  * The options of a contract's handler, whose functions get the payload's type. Each has its own type argument, so that
- * a function that declares the type of its parameter keeps it.
+ * a function that declares the type of its parameter keeps it. `Missing` is inferred if a function returns an optional
+ * property; results are checked at run time.
  * @publicApi
  */
-export interface ContractHandlerOptions<Data, KeyData = never, VersionData = never, IdData = never> extends Omit<
-  StanSubscriptionOptions,
-  'lane' | 'version' | 'inbox'
-> {
+export interface ContractHandlerOptions<
+  Data,
+  KeyData = never,
+  VersionData = never,
+  IdData = never,
+  Missing = never,
+> extends Omit<StanSubscriptionOptions, 'lane' | 'version' | 'inbox'> {
   /** See `StanSubscriptionOptions.lane`. */
   readonly lane?: OptionFunction<Data, string | number | bigint | null | undefined> | false;
   /** See `StanSubscriptionOptions.version`. */
   readonly version?:
     | (Omit<VersionOptions, 'key' | 'version'> & {
-        readonly key: CastingFunction<KeyData, string | number | bigint>;
-        readonly version: CastingFunction<VersionData, number>;
+        readonly key: CastingFunction<KeyData, string | number | bigint | Missing>;
+        readonly version: CastingFunction<VersionData, number | Missing>;
       })
     | false;
   /** See `StanSubscriptionOptions.inbox`. */
   readonly inbox?:
     | (Omit<InboxOptions, 'id'> & {
-        readonly id: 'header' | 'delivery' | CastingFunction<IdData, string | number | bigint>;
+        readonly id: 'header' | 'delivery' | CastingFunction<IdData, string | number | bigint | Missing>;
       })
     | false;
 }
@@ -154,9 +160,15 @@ type OptionFunction<Data, Result> = { call(data: Data): Result }['call'];
  */
 type CastingFunction<Data, Result> = {
   call<Cast extends never>(
-    data: Data | (string extends keyof Data ? never : number extends keyof Data ? never : Opaque<Cast>),
-  ): Result;
+    data: Data | (string extends keyof Data ? CastableRecord<Data> : number extends keyof Data ? never : Opaque<Cast>),
+  ): Result | UncheckedResult<Data>;
 }['call'];
+
+/** Unlike `Record<string, unknown>`, this can be cast to an interface. */
+type CastableRecord<Data> = Record<string, unknown> extends Required<Data> ? Record<string, any> : never;
+
+/** A function may return a property of type `unknown`, such as one that a loose schema does not declare. */
+type UncheckedResult<Data> = unknown extends Data | Data[keyof Data] ? any : never;
 
 /** While it infers `Data`, TypeScript replaces `Cast` with `any`, which would absorb the union. */
 type Opaque<Cast> = [Cast] extends [never] ? Cast : never;
@@ -216,7 +228,8 @@ export type PayloadHandler<Payload, Result = unknown> =
 export type EventHandlerDecorator<Payload> = <Handler extends PayloadHandler<Payload>>(
   target: object,
   propertyKey: string | symbol,
-  descriptor: TypedPropertyDescriptor<Handler>,
+  // A custom decorator could not call the union in `PayloadHandler`.
+  descriptor: TypedPropertyDescriptor<Handler> & { value?: (...args: any[]) => unknown },
 ) => void;
 
 /**
@@ -264,13 +277,15 @@ export class DeclaredEvents<TEvents extends Record<keyof TEvents, unknown>> {
     KeyData = PayloadFitting<TEvents, Subject>,
     VersionData = PayloadFitting<TEvents, Subject>,
     IdData = PayloadFitting<TEvents, Subject>,
+    Missing extends null | undefined = never,
   >(
     subject: Subject,
-    options: Omit<ContractHandlerOptions<LaneData, KeyData, VersionData, IdData>, 'lane'> & {
+    options: Omit<ContractHandlerOptions<LaneData, KeyData, VersionData, IdData, Missing>, 'lane'> & {
       readonly lane?: CastingFunction<LaneData, ReturnType<LaneOf>> | false;
     } = {},
     transport: symbol = STAN_TRANSPORT,
-  ): EventHandlerDecorator<PayloadFitting<TEvents, Subject>> => StanEventPattern(subject, options, transport);
+  ): EventHandlerDecorator<PayloadFitting<TEvents, Subject>> =>
+    StanEventPattern(subject, options as StanSubscriptionOptions, transport);
 }
 
 /**

@@ -1,3 +1,4 @@
+import type { PayloadIssue } from '../errors/publish.js';
 import type { Resolved } from './read-options.js';
 import { ExpectDurationMs, ExpectWholeNumber } from './rules.js';
 
@@ -81,8 +82,8 @@ export interface StanPublishContract<TEvents extends Record<string, any> = any> 
    */
   toWire(subject: string, data: unknown, onPending?: (wire: unknown) => void): unknown;
   /**
-   * Validates the JSON of a valid payload as a handler does, unless the schema is asynchronous.
+   * Validates the JSON of a valid payload as a handler does, as far as that needs no I/O.
    * @internal
    */
-  recheck?(subject: string, decoded: unknown): unknown;
+  recheck?(subject: string, decoded: unknown): Promise<readonly PayloadIssue[] | undefined>;
 }

@@ -48,54 +48,48 @@ export function isClass(value: unknown): value is PayloadClass {
 }
 
 function standardChecker(schema: StandardSchema): PayloadChecker {
-  const checker: PayloadChecker = (value) => {
+  let isAsync = false;
+  const check: PayloadChecker = (value) => {
     const result = schema['~standard'].validate(value);
     // In Jest a native promise is not an instance of the test realm's Promise.
     if (!isPromise(result)) return toResult(result);
-    checker.isAsync = true;
+    isAsync = true;
     return Promise.resolve(result).then(toResult);
   };
-  return checker;
+  check.withoutIo = (value) => (isAsync ? { value } : check(value));
+  return check;
 }
-
-/** The appended transform slows a handler down, and a sender needs it only for its first payloads. */
-const maxObservedCalls = 1_000;
 
 /**
  * zod's Standard Schema entry point tries synchronously first, and abandons a refinement's promise, whose rejection ends the
- * process. `safeParseAsync()` always returns a promise, so an appended transform shows whether the schema has awaited anything.
- * zod 3 always does, and zod/mini has no `transform()`.
+ * process.
  */
 function zodChecker(schema: ZodSchema): PayloadChecker {
-  let isInCall = false;
-  let calls = 0;
-  const observed = schema.transform?.((output) => {
-    if (!isInCall) checker.isAsync = true;
-    return output;
-  });
-  const parse = (value: unknown): ReturnType<ZodSchema['safeParseAsync']> => {
-    calls += 1;
-    if (calls > maxObservedCalls) checker.isAsync = true;
-    isInCall = true;
-    try {
-      return (observed === undefined || checker.isAsync === true ? schema : observed).safeParseAsync(value);
-    } finally {
-      isInCall = false;
-    }
-  };
-  const checker: PayloadChecker = async (value) => {
-    const { data, error } = await parse(value);
+  const check: PayloadChecker = async (value) => {
+    const { data, error } = await schema.safeParseAsync(value);
     return toResult(error === undefined ? { value: data } : { issues: error.issues });
   };
-  checker.isAsync = observed === undefined;
-  return checker;
+  check.withoutIo = (value) => (schema._zod === undefined || mayAwait(schema) ? { value } : check(value));
+  return check;
+}
+
+/** Whether any part of a zod 4 schema is a refinement or a transform. Only running one would show if it is asynchronous. */
+function mayAwait(part: unknown, seen = new Set<unknown>()): boolean {
+  if (typeof part !== 'object' || part === null || seen.has(part)) return false;
+  seen.add(part);
+  const def = (part as ZodSchema)._zod?.def;
+  if (def === undefined) return Object.values(part).some((child) => mayAwait(child, seen));
+  if (def['check'] === 'custom' || def['type'] === 'lazy' || def['transform'] !== undefined) return true;
+  // Reading `defaultValue` calls the app's function.
+  return Object.keys(def).some((name) => name !== 'defaultValue' && mayAwait(def[name], seen));
 }
 
 interface ZodSchema {
   safeParseAsync(
     value: unknown,
   ): Promise<{ readonly data?: unknown; readonly error?: { readonly issues: readonly StandardIssue[] } }>;
-  transform?(map: (output: unknown) => unknown): ZodSchema;
+  /** Since zod 4, which documents it for tools that traverse schemas. */
+  readonly _zod?: { readonly def: Readonly<Record<string, unknown>> };
 }
 
 function isZodSchema(schema: StandardSchema): schema is StandardSchema & ZodSchema {
@@ -118,8 +112,8 @@ const validatorOptions: ValidatorOptions = { whitelist: true, forbidUnknownValue
  * @throws InvalidOptionError if the class has no decorators, or class-validator or class-transformer is not installed
  */
 export function dtoChecker(type: PayloadClass, option: string, owner: Owner): PayloadChecker {
-  const { getMetadataStorage, validate } = classPackages.classValidator(notInstalled('class-validator', option, owner));
-  const storage = getMetadataStorage();
+  const library = classPackages.classValidator(notInstalled('class-validator', option, owner));
+  const storage = library.getMetadataStorage();
   const metadata = storage.getTargetValidationMetadatas(type, '', false, false);
   if (metadata.length === 0)
     throw new InvalidOptionError(
@@ -129,16 +123,24 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
       { owner },
     );
   const transformer = classPackages.classTransformer(notInstalled('class-transformer', option, owner));
-  return (value) => {
+  const run = (value: unknown, shouldRun: ConstraintFilter): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
     const instance = transformer.plainToInstance(type, value) as object;
     // `validateSync()` takes a validator's promise for success, and users rarely declare such a validator as `async`.
-    return withoutUnhandledRejections(storage, () => validate(instance, validatorOptions)).then((errors) =>
-      dtoResult(instance, errors),
+    return withoutUnhandledRejections(storage, shouldRun, () => library.validate(instance, validatorOptions)).then(
+      (errors) => dtoResult(instance, errors),
     );
   };
+  // class-validator exports the name of each of its constraints, such as `IS_DATE`.
+  const exported: unknown[] = Object.values(library);
+  const isBuiltIn: ConstraintFilter = ({ name, async }) => !async && exported.includes(name);
+  const check: PayloadChecker = (value) => run(value, () => true);
+  check.withoutIo = (value) => run(value, isBuiltIn);
+  return check;
 }
+
+type ConstraintFilter = (constraint: { readonly name: string; readonly async: boolean }) => boolean;
 
 function dtoResult(instance: object, errors: readonly ValidationError[]): CheckResult {
   return errors.length === 0 ? { value: instance } : { issues: boundIssues(flatten(errors, '')) };
@@ -161,7 +163,11 @@ function notInstalled(name: string, option: string, owner: Owner): (cause: unkno
  * Runs class-validator's `validate()`. If one validator throws, it abandons the promises of earlier ones, and their rejections
  * would end the process. No public API reaches those promises, so the storage hands out wrapped constraints during this call.
  */
-function withoutUnhandledRejections<T>(storage: MetadataStorage, validate: () => Promise<T>): Promise<T> {
+function withoutUnhandledRejections<T>(
+  storage: MetadataStorage,
+  shouldRun: ConstraintFilter,
+  validate: () => Promise<T>,
+): Promise<T> {
   const own = Object.getOwnPropertyDescriptor(storage, 'getTargetValidatorConstraints');
   const getConstraints = storage.getTargetValidatorConstraints.bind(storage);
   let hasThrown = false;
@@ -171,15 +177,17 @@ function withoutUnhandledRejections<T>(storage: MetadataStorage, validate: () =>
       ? Promise.resolve(result).finally(() => (hasThrown ? new Promise(() => undefined) : undefined))
       : result;
   storage.getTargetValidatorConstraints = (target) =>
-    getConstraints(target).map((constraint) => ({
-      target: constraint.target,
-      name: constraint.name,
-      async: constraint.async,
-      instance: {
-        defaultMessage: (args) => constraint.instance.defaultMessage?.(args) ?? '',
-        validate: (value, args) => silenceIfAbandoned(constraint.instance.validate(value, args)),
-      },
-    }));
+    getConstraints(target)
+      .filter(shouldRun)
+      .map((constraint) => ({
+        target: constraint.target,
+        name: constraint.name,
+        async: constraint.async,
+        instance: {
+          defaultMessage: (args) => constraint.instance.defaultMessage?.(args) ?? '',
+          validate: (value, args) => silenceIfAbandoned(constraint.instance.validate(value, args)),
+        },
+      }));
   try {
     return validate();
   } catch (error) {

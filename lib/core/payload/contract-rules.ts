@@ -89,9 +89,11 @@ export class ContractRules {
     return this.advance(received, rules, version, plain);
   }
 
-  /** Like {@link read}, for the JSON of data that has passed {@link toWire}. Skips an asynchronous schema. */
-  recheck(subject: string, decoded: unknown): unknown {
-    return this.getRules(subject).checkers.at(-1)?.isAsync === true ? undefined : this.read({ subject }, decoded);
+  /** Validates the JSON of data that has passed {@link toWire}, as far as that needs no I/O. */
+  async recheck(subject: string, decoded: unknown): Promise<readonly PayloadIssue[] | undefined> {
+    const plain = isRecord(decoded) ? without(decoded, this.versionField) : decoded;
+    const result = await this.getRules(subject).checkers.at(-1)?.withoutIo?.(plain);
+    return result?.issues;
   }
 
   private advance(received: Received, rules: EventRules, version: number, data: unknown): unknown {

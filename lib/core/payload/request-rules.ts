@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '../errors/options.js';
+import type { PayloadIssue } from '../errors/publish.js';
 import { InvalidReplyError, InvalidRequestError } from '../errors/requests.js';
 import type { RequestContracts } from '../options/request-contracts.js';
 import { toChecker } from './checkers.js';
@@ -33,9 +34,10 @@ export class RequestRules {
     throw new (part === 'request' ? InvalidRequestError : InvalidReplyError)(this.subject, result.issues);
   }
 
-  /** Like {@link check}, for the JSON of data that has passed it. Skips an asynchronous schema. */
-  async recheck(part: RequestPart, decoded: unknown): Promise<void> {
-    if (this.checkers[part].isAsync !== true) await this.check(part, decoded);
+  /** Validates the JSON of data that has passed {@link check}, as far as that needs no I/O. */
+  async recheck(part: RequestPart, decoded: unknown): Promise<readonly PayloadIssue[] | undefined> {
+    const result = await this.checkers[part].withoutIo?.(decoded);
+    return result?.issues;
   }
 }
 

@@ -1,9 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import { printable } from '../errors/printable.js';
-import { describeIssues, InvalidPayloadError } from '../errors/publish.js';
-import type { MessageKind } from '../errors/publish.js';
-import { InvalidReplyError, InvalidRequestError } from '../errors/requests.js';
+import { describeIssues } from '../errors/publish.js';
+import type { MessageKind, PayloadIssue } from '../errors/publish.js';
 
 /**
  * Warns a sender whose data matches its contract although its JSON does not, as with a `Date` or an ORM entity. The data
@@ -31,25 +30,26 @@ export class RoundTripCheck {
    * Never rejects.
    * @param data - the sender's value, which is valid
    * @param decode - returns what a receiver parses from its JSON
-   * @param validate - validates as a receiver does
+   * @param validate - resolves with the issues that a receiver would find
    */
   async check(
     subject: string,
     data: unknown,
     decode: () => unknown,
-    validate: (decoded: unknown) => unknown,
+    validate: (decoded: unknown) => Promise<readonly PayloadIssue[] | undefined> | undefined,
   ): Promise<void> {
     try {
       const decoded = decode();
-      // A validator may have side effects, so plain data is not validated twice.
-      if (!isDeepStrictEqual(decoded, data)) await validate(decoded);
-    } catch (error) {
-      if (!isViolation(error) || this.reported.has(subject)) return;
+      if (isDeepStrictEqual(decoded, data)) return;
+      const issues = await validate(decoded);
+      if (issues === undefined || this.reported.has(subject)) return;
       this.reported.add(subject);
       this.warn(
         `the ${this.kind} for "${subject}" matches its contract, but the JSON that is sent does not, so receivers with ` +
-          `this contract reject it (${printable(describeIssues(error.issues))}); ${remedy}`,
+          `this contract reject it (${printable(describeIssues(issues))}); ${remedy}`,
       );
+    } catch {
+      // A validator that throws says nothing about the JSON.
     }
   }
 }
@@ -59,9 +59,3 @@ const samplesPerSubject = 20;
 const remedy =
   'send a plain object instead of an entity or a document, and let the schema accept a date as a string: ' +
   'z.coerce.date(), or @Type(() => Date) beside @IsDate()';
-
-/** A `cause` means that a validator has thrown, which says nothing about the JSON. */
-function isViolation(error: unknown): error is InvalidPayloadError | InvalidRequestError | InvalidReplyError {
-  if (error instanceof InvalidPayloadError) return error.cause === undefined;
-  return error instanceof InvalidRequestError || error instanceof InvalidReplyError;
-}

@@ -154,10 +154,10 @@ export type CheckResult =
 export interface PayloadChecker {
   (value: unknown): CheckResult | Promise<CheckResult>;
   /**
-   * True once a Standard Schema has validated asynchronously, or if that is not observed. Such a schema must not run on data
-   * that the app did not give it: zod leaves a rejection unhandled if two refinements fail.
+   * For data that the app has not asked to validate. Skips every validator that may be asynchronous: it could run I/O, and
+   * zod leaves a rejection unhandled if two refinements fail.
    */
-  isAsync?: boolean;
+  withoutIo?(value: unknown): CheckResult | Promise<CheckResult>;
 }
 
 const maxIssues = 20;

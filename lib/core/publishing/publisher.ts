@@ -170,7 +170,7 @@ export class Publisher {
   ): Encoded {
     const { roundTrip } = this;
     if (roundTrip?.takeSample(subject) !== true) return encoded;
-    const recheck = (decoded: unknown): unknown => this.setup.options.contract?.recheck?.(subject, decoded);
+    const recheck = (decoded: unknown) => this.setup.options.contract?.recheck?.(subject, decoded);
     Promise.resolve<EncodedData>(encoded).then(
       (json) => roundTrip.check(subject, data, () => decodeJson(Buffer.from(json)), recheck),
       () => undefined,

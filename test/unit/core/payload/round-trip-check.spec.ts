@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
 import { Type } from 'class-transformer';
-import { IsDate } from 'class-validator';
+import { IsDate, ValidateBy } from 'class-validator';
 import { ClientStan, defineEvents, defineRequests, StanModule } from 'nestjs-stan';
 import type { PayloadSchema, StanClientOptions } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
@@ -27,6 +27,12 @@ class WithType {
 
 const dated = { at: new Date(0) };
 const withDate = z.object({ at: z.date() });
+const recursive = z.object({
+  at: z.date().min(0),
+  get parent() {
+    return recursive.optional();
+  },
+});
 
 async function start(options: Partial<StanClientOptions>, controllers: NonNullable<Controllers> = []) {
   @Module({ imports: [StanModule.forRoot({ service: 'shop', answerRequests: true, ...options })], controllers })
@@ -51,7 +57,8 @@ async function publish(schema: PayloadSchema, payloads: readonly unknown[], opti
 
 it.each([
   ['z.date()', withDate, dated],
-  ['a synchronous refinement', withDate.refine(() => true), dated],
+  ['zod/mini', mini.object({ at: mini.date() }), dated],
+  ['a recursive schema with built-in checks', recursive, dated],
   ['a synchronous schema', v.object({ at: v.date() }), dated],
   ['@IsDate() without @Type()', WithoutType, dated],
   ['a document whose JSON lacks a property', z.object({ at: z.number() }), { at: 1, toJSON: () => ({ _at: 1 }) }],
@@ -74,19 +81,38 @@ it('does not warn if a custom serializer writes the payload', async () => {
 
 it('validates plain data once, and other data twice only in the first 20 payloads', async () => {
   const validate = vi.fn(() => true);
-  await publish(z.any().refine(validate), [{ id: 1 }, ...Array.from({ length: 29 }, () => dated)]);
+  await publish(v.custom(validate), [{ id: 1 }, ...Array.from({ length: 29 }, () => dated)]);
   expect(validate).toHaveBeenCalledTimes(30 + 19);
 });
 
-it('stops observing a zod schema after 1,000 payloads, and then no longer runs it on the JSON', async () => {
-  const validate = vi.fn(() => true);
-  const contract = defineEvents({ placed: z.any().refine(validate) });
-  for (let count = 0; count < 1_000; count += 1) await contract.read('placed', { id: 1 });
-  const { client, getWarnings } = await start({ contract });
-  await client.emitAsync('placed', dated);
-  await getWarnings();
-  expect(validate).toHaveBeenCalledTimes(1_001);
+it.each([
+  ['refine()', (lookUp) => z.string().refine(lookUp)],
+  ['superRefine()', (lookUp) => z.string().superRefine(lookUp)],
+  ['check()', (lookUp) => z.string().check(lookUp)],
+  ['transform()', (lookUp) => z.string().transform(lookUp)],
+  ['preprocess()', (lookUp) => z.preprocess(lookUp, z.any())],
+  ['custom()', (lookUp) => z.custom(lookUp)],
+  ['codec()', (lookUp) => z.codec(z.string(), z.any(), { decode: lookUp, encode: String })],
+  ['lazy()', (lookUp) => z.lazy(() => z.string().refine(lookUp))],
+])("does not run a function in zod's %s that only the JSON would reach", async (_, createSchema) => {
+  const lookUp = vi.fn(() => Promise.resolve(true));
+  expect(await publish(z.object({ at: z.union([z.date(), createSchema(lookUp)]) }), [dated])).toEqual([]);
+  expect(lookUp).not.toHaveBeenCalled();
 });
+
+it.each([true, false])(
+  'runs only built-in constraints on the JSON, beside a custom one with async: %s',
+  async (async) => {
+    const validate = vi.fn(() => Promise.resolve(true));
+    class Booking {
+      @IsDate()
+      @ValidateBy({ name: 'isAvailable', async, validator: { validate } })
+      at!: unknown;
+    }
+    expect(await publish(Booking, [dated])).toEqual([expect.stringMatching(/at must be a Date/)]);
+    expect(validate).toHaveBeenCalledOnce();
+  },
+);
 
 it.each(['request', 'reply'])('warns the sender of a %s whose JSON violates the contract', async (part) => {
   const requests = defineRequests({ ask: { [part]: withDate } });
