@@ -167,7 +167,7 @@ module.exports = {
       comment: 'An optional peer: only the driver behind its own entry point may load it',
       severity: 'error',
       from: { path: '^lib/', pathNot: folder('drivers/jetstream') },
-      // nkeys is inlined by the build, and signs the logins of both drivers.
+      // nkeys is a dependency, which signs the logins of both drivers.
       to: { path: 'node_modules/@nats-io/', pathNot: 'node_modules/@nats-io/nkeys/' },
     },
     {

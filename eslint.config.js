@@ -43,6 +43,7 @@ export default tseslint.config(
       'node_modules/**',
       '.cache/**',
       'docs/**',
+      'site/**',
       'test/consumers/**',
       'test/released/*/programs/**',
     ],

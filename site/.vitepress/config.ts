@@ -95,7 +95,7 @@ const sidebar = [
 ];
 
 /** Written by typedoc before the site is built. */
-const apiPages = join(import.meta.dirname, '../api/typedoc-sidebar.json');
+const apiPages = join(import.meta.dirname, '../../docs/api/typedoc-sidebar.json');
 
 /** Files outside docs/ are not on the site, so a link to one becomes its text and its path in the package. */
 function replaceLinksToFiles(markdown: MarkdownRenderer): void {
@@ -128,6 +128,9 @@ export default defineConfig({
   title: 'nestjs-stan',
   description: 'The NestJS transport for NATS Streaming and JetStream',
   cleanUrls: true,
+  srcDir: '../docs',
+  // The pages are outside this package, so their imports of Vue would not resolve.
+  vite: { resolve: { alias: { vue: join(import.meta.dirname, '../node_modules/vue') } } },
   outDir: join(import.meta.dirname, '../../.cache/site'),
   cacheDir: join(import.meta.dirname, '../../.cache/vitepress'),
   // Examples are 120 columns wide, and the options that they teach are often at the end of a line.
