@@ -13,6 +13,19 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
       - run: bash .ci/run --full
+  # Known vulnerabilities in what users install. The second audit also covers the packages that the build inlines, but
+  # it does not fail the job, since most of its findings are in test tools.
+  audit:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with: { node-version: 24 }
+      - run: npm audit --omit dev --workspaces=false
+      - run: npm audit
+        if: ${{ !cancelled() }}
+        continue-on-error: true
   installs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
