@@ -13,6 +13,10 @@ import { eventually, latch } from '../../support/wait.js';
 import { createService, describePages, importCode, isRunBy, mockFetch, startModule } from './examples.js';
 
 const postgres = usePostgres();
+const brokers = [
+  ['STAN', undefined],
+  ['JetStream', 'jetstream'],
+];
 let pool;
 
 // The examples have fixed table names, so they get a database of their own.
@@ -36,7 +40,7 @@ function createCheckoutService(controllers) {
 
 describePages('docs/recipes', {
   'sagas.md': ({ blocks }) => {
-    const [saga, askFirst] = blocks();
+    const [saga, module, askFirst] = blocks();
     const published = [
       ...['order.cancelled', 'order.confirmed', 'payment.charge'],
       ...['payment.refund', 'stock.release', 'stock.reserve'],
@@ -62,22 +66,82 @@ describePages('docs/recipes', {
       return { harness, send, sent };
     }
 
-    it.for([
-      ['STAN', undefined],
-      ['JetStream', 'jetstream'],
-    ])('on %s, confirms each order once when its replies arrive together and twice', async ([, broker]) => {
-      const { harness, send, sent } = await startTwoInstances([(await importCode(saga)).Checkout], { broker });
-      const ids = Array.from({ length: 20 }, (_, id) => `order-${id}`);
-      await Promise.all(ids.map((id) => send('order.placed', id)));
-      const replies = ['stock.reserved', 'payment.received', 'stock.reserved', 'payment.received'];
-      await Promise.all(ids.flatMap((orderId) => replies.map((subject) => harness.emit(subject, { orderId }))));
-      for (const subject of replies) await harness.acked(subject, undefined, { times: 2 * ids.length });
-      await harness.advance('16m');
-      await harness.acked('checkout.expired', undefined, { times: ids.length });
+    it.for(brokers)(
+      'on %s, confirms each order once when its replies arrive together and twice',
+      async ([, broker]) => {
+        const { harness, send, sent } = await startTwoInstances([(await importCode(saga)).Checkout], { broker });
+        const ids = Array.from({ length: 20 }, (_, id) => `order-${id}`);
+        await Promise.all(ids.map((id) => send('order.placed', id)));
+        const replies = ['stock.reserved', 'payment.received', 'stock.reserved', 'payment.received'];
+        await Promise.all(ids.flatMap((orderId) => replies.map((subject) => harness.emit(subject, { orderId }))));
+        for (const subject of replies) await harness.acked(subject, undefined, { times: 2 * ids.length });
+        await harness.advance('16m');
+        await harness.acked('checkout.expired', undefined, { times: ids.length });
+        await harness.settle();
+
+        expect(new Set(harness.facts('delivered', 'stock.reserved').map(({ clientId }) => clientId)).size).toBe(2);
+        for (const id of ids) expect(sent(id)).toEqual(['order.confirmed', 'payment.charge', 'stock.reserve']);
+      },
+    );
+
+    async function startOwnModule(options = {}) {
+      const { AppModule, pool: own } = await importCode(saga, module);
+      cleanUpAfterTest(() => own.end());
+      return startModule(AppModule, options);
+    }
+
+    it.for([[['payment.received']], [true]])(
+      'ignores verified: %j in the events of other services',
+      async ([verified]) => {
+        const harness = await startOwnModule();
+        for (const subject of ['order.placed', 'stock.reserved']) {
+          await harness.emit(subject, { orderId: 'A', amount: 500, verified });
+          await harness.acked(subject);
+        }
+        await harness.settle();
+
+        expect(harness.facts('emitted', 'payment.charge')).toHaveLength(1);
+        expect(harness.facts('emitted', 'order.confirmed')).toEqual([]);
+      },
+    );
+
+    it('charges and refunds the amount of the order, whatever the replies say', async () => {
+      const harness = await startOwnModule();
+      const amounts = { 'stock.reserved': 1, 'order.placed': 500, 'payment.failed': 2, 'payment.received': 3 };
+      for (const [subject, amount] of Object.entries(amounts)) {
+        await harness.emit(subject, { orderId: 'A', amount });
+        await harness.acked(subject);
+      }
       await harness.settle();
 
-      expect(new Set(harness.facts('delivered', 'stock.reserved').map(({ clientId }) => clientId)).size).toBe(2);
-      for (const id of ids) expect(sent(id)).toEqual(['order.confirmed', 'payment.charge', 'stock.reserve']);
+      for (const subject of ['payment.charge', 'payment.refund'])
+        expect(harness.facts('emitted', subject).map(({ data }) => data)).toEqual([{ orderId: 'A', amount: 500 }]);
+    });
+
+    it.for(brokers)(
+      'on %s, handles an order that was placed during the first start, but no earlier one',
+      async ([, broker]) => {
+        const harness = await startModule(createService({}), { broker });
+        await harness.emit('order.placed', { orderId: 'earlier' });
+        await harness.advance('10m');
+        const { Checkout } = await importCode(saga);
+        await harness.emit('order.placed', { orderId: 'during' });
+        await harness.addApp({ module: createCheckoutService([Checkout]) });
+        await harness.settle();
+
+        expect(harness.facts('emitted', 'payment.charge').map(({ data }) => data.orderId)).toEqual(['during']);
+      },
+    );
+
+    it('lists a checkout as stuck only if it is open and overdue', async () => {
+      const { send } = await startTwoInstances([(await importCode(saga)).Checkout]);
+      for (const subject of ['order.placed', 'stock.reserved', 'payment.received']) await send(subject, 'confirmed');
+      for (const subject of ['order.placed', 'stock.refused']) await send(subject, 'cancelled');
+      await send('order.placed', 'stuck');
+      await pool.query(`UPDATE checkouts SET updated_at = now() - interval '1 hour'`);
+      await send('order.placed', 'recent');
+
+      expect((await pool.query(blocks('sql')[1])).rows).toMatchObject([{ order_id: 'stuck' }]);
     });
 
     it('counts a payment from before the start, and does not charge it again', async () => {
@@ -127,7 +191,6 @@ describePages('docs/recipes', {
         }
       }
       const { Checkout, Deadline } = await importCode(
-        "import { ClientStan } from 'nestjs-stan';",
         saga.replace("deadline = 'checkout.expired'", "deadline = 'checkout.due'"),
         askFirst,
       );
@@ -154,86 +217,113 @@ describePages('docs/recipes', {
     beforeEach(() =>
       pool.query(`DROP SCHEMA IF EXISTS nestjs_stan CASCADE; DROP TABLE IF EXISTS exports; ${blocks('sql')[0]}`),
     );
-    const start = async () => {
+    const start = async (options = {}) => {
       const { AppModule, Exports, pool: own } = await importCode(blocks()[0]);
       cleanUpAfterTest(() => own.end());
-      const harness = await startModule(AppModule);
+      const harness = await startModule(AppModule, options);
       return { harness, exports: harness.get(Exports) };
     };
 
-    it('shows the progress, resumes after an interrupted run, and stores the result', async () => {
-      const isThirdPageSent = latch();
-      const fetch = mockFetch(async (url, { signal }) => {
-        if (fetch.mock.calls.length !== 3) return 200;
-        isThirdPageSent.open();
-        await once(signal, 'abort');
-        throw new Error('aborted');
-      });
-      const { harness, exports } = await start();
-      const { id } = await exports.start(4);
-      await isThirdPageSent.wait();
-      expect(await exports.find(id)).toMatchObject({ done: 2, pages: 4, result: null });
+    it.for(brokers)(
+      'on %s, shows the progress, repeats an interrupted page within a minute, and stores the result',
+      async ([, broker]) => {
+        const isThirdPageSent = latch();
+        const fetch = mockFetch(async (url, { signal }) => {
+          if (fetch.mock.calls.length !== 3) return 200;
+          isThirdPageSent.open();
+          await once(signal, 'abort');
+          throw new Error('aborted');
+        });
+        const { harness, exports } = await start({ broker });
+        const { id } = await exports.start(4);
+        await isThirdPageSent.wait();
+        expect(await exports.find(id)).toMatchObject({ done: 2, pages: 4, result: null });
 
-      await harness.advance('31m');
-      await harness.acked('export.due');
-      expect(fetch.mock.calls.map(([url]) => url.split('/').at(-1))).toEqual(['1', '2', '3', '3', '4']);
-      expect(await exports.find(id)).toMatchObject({ done: 4, result: expect.stringContaining(id), error: null });
+        await harness.advance('1m');
+        await harness.acked('export.due', ({ page }) => page === 4);
+        expect(fetch.mock.calls.map(([url]) => url.split('/').at(-1))).toEqual(['1', '2', '3', '3', '4']);
+        expect(await exports.find(id)).toMatchObject({ done: 4, result: expect.stringContaining(id), failed: false });
+      },
+    );
+
+    it.for(brokers)(
+      'on %s, marks the job as failed when it becomes a dead letter, without the error',
+      async ([, broker]) => {
+        mockFetch((url) => (url.endsWith('/2') ? 400 : 200));
+        const { harness, exports } = await start({ broker });
+        const { id } = await exports.start(4);
+        await harness.failed('export.due');
+        expect(await exports.find(id)).toMatchObject({ done: 1, failed: false });
+
+        await eventually(async () => {
+          await harness.advance('31s');
+          return harness.facts('emitted', 'reports:dead').length > 0;
+        });
+        await harness.acked('reports:dead');
+        expect(await exports.find(id)).toEqual({ id, pages: 4, done: 1, result: null, failed: true });
+      },
+    );
+
+    it('continues once if a page runs twice at the same time', async () => {
+      const response = latch();
+      const fetch = mockFetch(() => response.wait().then(() => 200));
+      const { harness, exports } = await start();
+      const { id } = await exports.start(2);
+      await harness.emit('export.due', { id, page: 1 });
+      await eventually(() => fetch.mock.calls.length === 2);
+      response.open();
+      await harness.settle();
+
+      expect(harness.facts('emitted', 'export.due').map(({ data }) => data.page)).toEqual([1, 1, 2]);
     });
 
-    it('stores the error when the job becomes a dead letter, and not before', async () => {
-      mockFetch((url) => (url.endsWith('/2') ? 400 : 200));
-      const { harness, exports } = await start();
-      const { id } = await exports.start(4);
-      await harness.failed('export.due');
-      expect(await exports.find(id)).toMatchObject({ done: 1, error: null });
-
-      await eventually(async () => {
-        await harness.advance('31s');
-        return harness.facts('emitted', 'reports:dead').length > 0;
-      });
-      await harness.acked('reports:dead');
-      expect(await exports.find(id)).toMatchObject({ done: 1, result: null, error: 'page 2: status 400' });
+    it.for([0, 1_001])('responds with 400 for %i pages', async (pages) => {
+      const { exports } = await start();
+      await expect(exports.start(pages)).rejects.toMatchObject({ status: 400 });
     });
 
-    it('clears the error of a failed job as soon as it runs again', async () => {
+    it('clears the failure of a job as soon as it runs again', async () => {
       const response = latch();
       const fetch = mockFetch(() => response.wait().then(() => 200));
       const { harness, exports } = await start();
       const id = randomUUID();
-      await pool.query(`INSERT INTO exports (id, pages, done, error) VALUES ($1, 2, 1, 'status 400')`, [id]);
-      await harness.emit('export.due', { id });
+      await pool.query(`INSERT INTO exports (id, pages, done, failed) VALUES ($1, 2, 1, true)`, [id]);
+      await harness.emit('export.due', { id, page: 2 });
       await eventually(() => fetch.mock.calls.length === 1);
       const running = await exports.find(id).finally(() => response.open());
       await harness.acked('export.due');
 
-      expect(running).toMatchObject({ done: 1, result: null, error: null });
+      expect(running).toMatchObject({ done: 1, result: null, failed: false });
     });
 
     it('responds with 404 for an unknown id, and acks its event', async () => {
       const { harness, exports } = await start();
       const id = randomUUID();
       await expect(exports.find(id)).rejects.toMatchObject({ status: 404 });
-      await harness.emit('export.due', { id });
+      await harness.emit('export.due', { id, page: 2 });
       await harness.acked('export.due');
     });
   },
 
   'priorities.md': ({ blocks }) => {
-    it('sends an urgent mail while a backlog of bulk mail fills all its slots', async () => {
-      const bulkResponse = latch();
-      const fetch = mockFetch((url) => (url.endsWith('/reset') ? 200 : bulkResponse.wait().then(() => 200)));
-      const { Mails, Mailer } = await importCode(blocks()[0]);
-      const harness = await startModule(createService({ controllers: [Mailer], providers: [Mails] }));
-      const mails = harness.get(Mails);
-      for (let id = 0; id < 100; id += 1) await mails.send({ id: String(id) }, 'bulk');
-      await eventually(() => fetch.mock.calls.length === 4);
-      await mails.send({ id: 'reset' }, 'urgent');
-      await harness.acked('mail.urgent');
-      expect(fetch).toHaveBeenCalledTimes(5);
+    it.for(brokers)(
+      'on %s, sends an urgent mail while a backlog of bulk mail fills all its slots',
+      async ([, broker]) => {
+        const bulkResponse = latch();
+        const fetch = mockFetch((url) => (url.endsWith('/reset') ? 200 : bulkResponse.wait().then(() => 200)));
+        const { Mails, Mailer } = await importCode(blocks()[0]);
+        const harness = await startModule(createService({ controllers: [Mailer], providers: [Mails] }), { broker });
+        const mails = harness.get(Mails);
+        for (let id = 0; id < 100; id += 1) await mails.send({ id: String(id) }, 'bulk');
+        await eventually(() => fetch.mock.calls.length === 4);
+        await mails.send({ id: 'reset' }, 'urgent');
+        await harness.acked('mail.urgent');
+        expect(fetch).toHaveBeenCalledTimes(5);
 
-      bulkResponse.open();
-      await harness.acked('mail.bulk', undefined, { times: 100 });
-    });
+        bulkResponse.open();
+        await harness.acked('mail.bulk', undefined, { times: 100 });
+      },
+    );
   },
 
   'mongoose-service.md': isRunBy('test/e2e/docs/mongodb.real.spec.ts'),
