@@ -93,7 +93,10 @@ async function install(name) {
   if (RUNS_THE_EXAMPLE.has(name)) {
     cpSync(join(root, 'test', 'types', 'contracts.test-d.ts'), join(folder, 'src', 'typed-events.ts'));
     cpSync(join(consumers, 'shared', 'health.ts'), join(folder, 'src', 'health.ts'));
-    for (const [file, text] of Object.entries(example)) writeFileSync(join(folder, 'src', file), text);
+    // Nest 11 generates imports without an extension, and its webpack configuration resolves no others.
+    const extension = name.endsWith('-cjs') ? '' : '.js';
+    for (const [file, text] of Object.entries(example))
+      writeFileSync(join(folder, 'src', file), text.replace('.module.js', `.module${extension}`));
   }
   const wanted = name === NX ? applyNxRecipe(folder, tarball) : tarball;
   const args = ['install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error', wanted];
@@ -184,25 +187,27 @@ function brokers(folder) {
   return found;
 }
 
-/**
- * Starts the broker and the listener, runs the publisher, and checks that the listener gets the event and exits on
- * SIGTERM.
- */
+/** Checks that the README's app handles an event from the command and one from its route, and exits on SIGTERM. */
 async function runExample(folder, command, node) {
   const port = await freePort();
-  const env = { ...process.env, NATS_URL: `nats://127.0.0.1:${port}` };
+  const env = { ...process.env, NATS_URL: `nats://127.0.0.1:${port}`, PORT: String(await freePort()) };
   const broker = start(...command(port), folder, env);
   try {
     await broker.says(/ready|listening/i);
-    const listener = start(node, ['dist/orders.js'], folder, env);
-    await listener.says(/successfully started|listening/i);
-    const publisher = start(node, ['dist/tickets.js'], folder, env);
-    await publisher.says(/stored/i);
-    await listener.says(/ticket 1/i);
-    await publisher.ends(0);
-    listener.child.kill('SIGTERM');
+    const app = start(node, ['dist/main.js'], folder, env);
+    await app.says(/microservice successfully started/i);
+    const cli = join(folder, 'node_modules', 'nestjs-stan', 'bin', 'nestjs-stan.js');
+    await start(node, [cli, 'emit', 'ticket:created', '{"title":"Front row"}'], folder, env).ends(0);
+    await app.says(/new ticket: Front row/);
+    const body = new URLSearchParams({ title: 'Balcony' });
+    const signal = AbortSignal.timeout(60_000);
+    const response = await fetch(`http://127.0.0.1:${env.PORT}/tickets`, { method: 'POST', body, signal });
+    const text = await response.text();
+    if (!response.ok) throw new Error(`POST /tickets responded with ${response.status}: ${text}`);
+    await app.says(/new ticket: Balcony/);
+    app.child.kill('SIGTERM');
     // Nest re-raises the signal after closing, so this is a graceful exit.
-    await listener.ends('SIGTERM');
+    await app.ends('SIGTERM');
   } finally {
     broker.child.kill('SIGTERM');
     await broker.ends();
@@ -255,9 +260,9 @@ function readmeExample() {
   const readme = readFileSync(join(root, 'README.md'), 'utf8');
   const blocks = [...readme.matchAll(/```ts\n\/\/ ([\w-]+\.ts)\n([\s\S]*?)```/g)];
   const files = Object.fromEntries(blocks.map(([, file, text]) => [file, text]));
-  for (const file of ['orders.ts', 'tickets.ts'])
+  for (const file of ['app.module.ts', 'main.ts'])
     if (!files[file]) throw new Error(`README.md has no block that begins with "// ${file}"`);
-  return files;
+  return { ...files, 'main.ts': files['main.ts'].replace('?? 3000', "?? 0, '127.0.0.1'") };
 }
 
 /** Returns the existing tarball, or packs a new one. */
