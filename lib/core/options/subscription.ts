@@ -153,7 +153,8 @@ export class StanSubscriptionOptions {
   readonly durableName?: string | false = false;
   /**
    * Where a new subscription starts: `'new'`, `'lastReceived'`, `'first'`, `{ sequence }`, `{ time }` (not in the
-   * future) or `{ agoMs }`. An existing durable or queue group ignores it.
+   * future) or `{ agoMs }`. An existing durable or queue group ignores it. `'new'` begins when the handler subscribes,
+   * which is after HTTP has opened; `{ time: new Date() }` also covers the events in between.
    * With `forRoot()`: `'first'`.
    * Source: nats-streaming-server 0.25.6 server/server.go (setSubStartSequence).
    * @defaultValue 'new'
