@@ -5,6 +5,7 @@ import type { StanTestHarness } from 'nestjs-stan/testing';
 
 declare global {
   const AppModule: Type;
+  const Checkout: Type;
   const OrdersController: Type;
   const OrdersModule: Type;
   const TicketsModule: Type;

@@ -127,6 +127,7 @@ describePages('docs/recipes', {
         const { Checkout } = await importCode(saga);
         await harness.emit('order.placed', { orderId: 'during' });
         await harness.addApp({ module: createCheckoutService([Checkout]) });
+        await harness.acked('order.placed', ({ orderId }) => orderId === 'during');
         await harness.settle();
 
         expect(harness.facts('emitted', 'payment.charge').map(({ data }) => data.orderId)).toEqual(['during']);
@@ -272,6 +273,7 @@ describePages('docs/recipes', {
       await harness.emit('export.due', { id, page: 1 });
       await eventually(() => fetch.mock.calls.length === 2);
       response.open();
+      await harness.acked('export.due', undefined, { times: 3 });
       await harness.settle();
 
       expect(harness.facts('emitted', 'export.due').map(({ data }) => data.page)).toEqual([1, 1, 2]);
