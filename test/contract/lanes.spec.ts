@@ -131,6 +131,31 @@ contract('lanes', (t) => {
     ]);
   });
 
+  it.each(['restart', 'pause'])('keep their order through a %s of the only instance', async (interruption) => {
+    const subject = fresh('ticket');
+    const started: number[] = [];
+    let mayEnd = latch();
+    const listener = listenerFor(subject, { ...durableQueue(subject), lane }, async ({ version }: Versioned) => {
+      started.push(version);
+      await mayEnd.promise;
+    });
+    let { server } = await t.app({ controllers: [listener] });
+    await emitAll(await t.client(), subject, interleaveEvents(1, 8));
+    for (const waiting of [7, 6, 5]) {
+      await t.eventually(() => expect(server.load()).toMatchObject([{ running: 1, waiting }]));
+      const stopped = interruption === 'pause' ? server.pause({ subject }) : server.close();
+      await t.eventually(() => expect(server.load()).toMatchObject([{ waiting: 0 }]));
+      mayEnd.open();
+      await stopped;
+      mayEnd = latch();
+      if (interruption === 'pause') await server.resume({ subject });
+      else ({ server } = await t.app({ controllers: [listener] }));
+    }
+    mayEnd.open();
+    await t.eventually(() => started.length === 8);
+    expect(started).toEqual(upTo(8));
+  });
+
   it('keep their order when the server is restarted while an event runs', async () => {
     const subject = fresh('ticket');
     const order = new Order();

@@ -55,6 +55,8 @@ export interface DeliveryPipelineSetup {
   readonly clock: Clock;
   /** Called with a message whose ack could not be sent, since its session or subscription has ended. Never throws. */
   readonly onAckDropped?: (message: DriverMessage) => void;
+  /** Called when a lane stops waiting for the redelivery of a message. Never throws. */
+  readonly onLaneTimeout?: (message: Pick<DriverMessage, 'subject' | 'sequence'>) => void;
   /** Called if a handler returns after an abort, and that counts as a success. Never throws. */
   readonly onLateReturn?: (run: Run) => void;
   /** Called if an interceptor fails a run whose method is still running, which aborts its signal. Never throws. */

@@ -27,6 +27,7 @@ import { exceptionClassifier } from '../handlers/exceptions.js';
 import { createDecode, requireStore } from '../handlers/handlers.js';
 import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
 import { createInterceptorWarning, createLateReturnWarning } from '../handlers/abort-warnings.js';
+import { createLaneWarning } from '../handlers/lane-warning.js';
 import type { ReplayInbox } from '../handlers/replay-inbox.js';
 import type { Replay } from '../handlers/replay-inbox.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
@@ -207,6 +208,7 @@ export class HandlerFactory {
       getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
       onRepeatedDelivery: (message, isCrashSuspect) => this.logRepeatedDelivery(subscribed, message, isCrashSuspect),
       onAckDropped: (message) => this.warnOfDroppedAck(subscribed, message),
+      onLaneTimeout: createLaneWarning(subscribed.name, clock, (text) => events.log.warn(text)),
       storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
       clock,
     };

@@ -1,3 +1,4 @@
+import type { DriverMessage } from '../../driver/driver.js';
 import { maxTimerMs } from '../../options/bounds.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
@@ -224,8 +225,12 @@ export class Lanes {
     const { event } = entry;
     const cancel = clock.after(timeoutMs, () => {
       const check = event.message.mayBeRedelivered?.();
-      if (check === undefined) giveUp();
-      void check?.then((mayBeRedelivered) => {
+      if (check === undefined) {
+        if (event.source.kind === 'delivered') this.setup.onTimeout?.(event.message);
+        giveUp();
+        return;
+      }
+      void check.then((mayBeRedelivered) => {
         if (entry.cancelTimeout !== cancel) return;
         if (!mayBeRedelivered) giveUp();
         else {
@@ -249,6 +254,8 @@ interface LanesSetup extends LaneReaderSetup {
   readonly withdraw: (event: TrackedEvent) => void;
   /** Drops an event that has waited past its ack wait and was not sent again. */
   readonly expire: (event: TrackedEvent) => void;
+  /** Called when a lane continues without an event that may not have been handled. */
+  readonly onTimeout: ((message: DriverMessage) => void) | undefined;
 }
 
 /** The events of one key, in stored order. Only the head may run. */

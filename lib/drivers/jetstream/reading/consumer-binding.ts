@@ -20,6 +20,7 @@ import type { AckSubject, JetStreamMessage } from './jetstream-message.js';
 import { priorityGroup } from './pinned-client.js';
 import { heartbeatMs } from './pull-requests.js';
 import type { PullRequests, RequestHost } from './pull-requests.js';
+import type { Resequencer } from './resequencer.js';
 import { hasLimits, SkippedEvents } from './skipped-events.js';
 import type { StreamIndex } from './stream-index.js';
 
@@ -39,6 +40,7 @@ interface BoundSubscription {
   readonly group: GroupPresence | undefined;
   readonly requests: PullRequests;
   readonly acks: AckSender;
+  readonly resequencer: Resequencer | undefined;
   isClosed(): boolean;
   isStopping(): boolean;
   /** The subject has moved, and the consumer is in another stream now. */
@@ -70,7 +72,7 @@ export class ConsumerBinding {
   /** `undefined` until the first consumer is found. */
   private stream: StreamConfig | undefined;
   /** The consumer's delivery count at the last attach, plus the deliveries that have arrived here since. */
-  private expectedDeliveries = 0;
+  private expectedDeliveries: number;
   private hadEvents: boolean | undefined;
   private hadPendingEvents = false;
   private checking: Promise<void> | undefined;
@@ -83,6 +85,7 @@ export class ConsumerBinding {
     const { request, group } = subscription;
     this.request = request;
     this.isFirstReader = group?.addReader(consumer) ?? true;
+    this.expectedDeliveries = group?.getDeliveryCount(consumer) ?? 0;
     this.notices = new ConsumerNotices(request, host);
     this.ackPendingLimit = new AckPendingLimit(request, host);
     this.followed = new FollowedStream(request, consumer, host);
@@ -219,7 +222,7 @@ export class ConsumerBinding {
   async leave(unackedCount: number): Promise<void> {
     if (this.request.durableName === undefined) await this.remove(unackedCount);
     else await this.keepDeferred();
-    this.subscription.group?.removeReader(this.consumer);
+    this.subscription.group?.removeReader(this.consumer, this.expectedDeliveries);
   }
 
   private async findConsumer(): Promise<void> {
@@ -249,7 +252,7 @@ export class ConsumerBinding {
       isReading,
       clock,
       isExternal: this.host.hasExternalConsumers,
-      wantsPendingNow: (info) => (isFirst ? this.isFirstReader : this.hasMissedDeliveries(info)),
+      wantsPendingNow: (info) => this.wantsPendingNow(info, isFirst),
     });
     assertPinningSupported(consumer, request);
     if (newStart !== undefined && isNew) this.notices.reportRecreated(newStart);
@@ -269,10 +272,9 @@ export class ConsumerBinding {
     followed.follow(lookup, consumer, { isMadeHere: isNew, isReading });
     this.subscription.acks.follow(stream.config.name, consumer);
     this.hadEvents ??= hasEvents(consumer);
-    this.hadPendingEvents ||= isFirst && consumer.num_ack_pending > 0;
     if (!isReading) this.expectedDeliveries = consumer.delivered.consumer_seq;
     this.stream = stream.config;
-    if (isFirst) this.idleChecks.start(followed.lastSequence);
+    if (isFirst) this.onFirstBind(consumer);
     if (!followed.isFollowingMove) this.idleChecks.recordFullCheck(stream, consumer);
     await this.reportLost(stream, consumer, isReading);
   }
@@ -289,7 +291,20 @@ export class ConsumerBinding {
     this.request.onLost?.(unsent === undefined ? gaps : [...gaps, unsent]);
   }
 
-  /** After a reconnect this process still has its pending events, except those that were lost in transit. */
+  private onFirstBind(consumer: ConsumerInfo): void {
+    const { group, resequencer } = this.subscription;
+    this.idleChecks.start(this.followed.lastSequence);
+    this.hadPendingEvents = consumer.num_ack_pending > 0;
+    // If this instance has just joined others, the pending events are theirs.
+    if (!this.isFirstReader || group?.hasPeers !== true) resequencer?.start(consumer);
+  }
+
+  /** A new process recovers all pending events. After a reconnect or a pause, only a loss in transit calls for that. */
+  private wantsPendingNow(consumer: ConsumerInfo, isFirst: boolean): boolean {
+    if (isFirst && this.isFirstReader) return true;
+    return (!isFirst || this.request.isOrdered === true) && this.hasMissedDeliveries(consumer);
+  }
+
   private hasMissedDeliveries({ delivered, num_waiting: waitingCount }: ConsumerInfo): boolean {
     if (this.subscription.isStopping()) return false;
     // An open pull request would get the same events over and over while the ack wait is shortened.
@@ -300,11 +315,11 @@ export class ConsumerBinding {
     return this.subscription.group === undefined || this.subscription.group.countReaders(this.consumer) === 1;
   }
 
-  /** The last member has released its other events, so the next start has none to recover. */
+  /** Keeps the next start from recovering pending events, since that would end the delays of deferred ones. */
   private async keepDeferred(): Promise<void> {
     const { stream, host } = this;
-    const { group, acks } = this.subscription;
-    const mayHaveDeferred = this.hadPendingEvents || acks.hasDeferred;
+    const { group, acks, resequencer } = this.subscription;
+    const mayHaveDeferred = (this.hadPendingEvents && resequencer?.isComplete !== true) || acks.hasDeferred;
     if (stream === undefined || !mayHaveDeferred || !this.isOnlyReaderHere() || !host.isReady()) return;
     await group
       ?.runIfAlone(() => keepPendingEventsDeferred(host.api, stream.name, this.consumer))

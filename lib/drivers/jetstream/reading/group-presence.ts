@@ -31,6 +31,8 @@ export class GroupPresence {
   readonly subject: string;
   /** The consumers that this driver has read, with the number of its open subscriptions for each. */
   private readonly readers = new Map<string, number>();
+  /** For each consumer, its number of deliveries as known to the last subscription that closed. */
+  private readonly deliveryCounts = new Map<string, number>();
   private peers = new Set<string>();
   /** False if the join got no reply, or if members from before the reconnect may still be on their way back. */
   private knowsAllPeers = false;
@@ -46,6 +48,10 @@ export class GroupPresence {
     this.subject = `${host.inboxPrefix}.nestjs-stan.group.${escapeName(queueGroup)}`;
   }
 
+  get hasPeers(): boolean {
+    return this.peers.size > 0;
+  }
+
   /** Counts a subscription of this driver. Returns true for the first one that has ever read the consumer. */
   addReader(consumer: string): boolean {
     const isFirst = !this.readers.has(consumer);
@@ -53,8 +59,13 @@ export class GroupPresence {
     return isFirst;
   }
 
-  removeReader(consumer: string): void {
+  removeReader(consumer: string, deliveryCount: number): void {
+    this.deliveryCounts.set(consumer, deliveryCount);
     this.readers.set(consumer, this.countReaders(consumer) - 1);
+  }
+
+  getDeliveryCount(consumer: string): number {
+    return this.deliveryCounts.get(consumer) ?? 0;
   }
 
   countReaders(consumer: string): number {

@@ -11,8 +11,12 @@ const lane = (event: { readonly id?: string }) => event.id;
 
 /** A pipeline that uses the payload's id as the lane key. */
 class Lanes extends PipelineHarness {
+  readonly timedOut: number[] = [];
+
   constructor(options: StanSubscriptionOptions = {}) {
-    super({ ackWaitMs, lane, ...options });
+    super({ ackWaitMs, lane, ...options }, undefined, {
+      onLaneTimeout: ({ sequence }) => this.timedOut.push(sequence),
+    });
   }
 
   send(sequence: number, id: string, options: ArrivalOptions = {}) {
@@ -218,7 +222,7 @@ describe('a failing event', () => {
     expect([pulls, harness.started()]).toEqual([expected, [1, 2]]);
   });
 
-  it('releases its lane after two ack waits without a redelivery', async () => {
+  it('releases its lane after two ack waits without a redelivery, and reports that', async () => {
     const harness = new Lanes();
     for (const sequence of [1, 2]) await harness.send(sequence, 'a');
     await harness.run(1).fail(new Error('once'));
@@ -226,7 +230,9 @@ describe('a failing event', () => {
     await harness.again(2, 'a');
     await harness.clock.advance(ackWaitMs - 1);
     expect(harness.started()).toEqual([1]);
+    expect(harness.timedOut).toEqual([]);
     await harness.clock.advance(1);
+    expect(harness.timedOut).toEqual([1]);
     // Its own ack wait has expired by now, so it starts on redelivery.
     await harness.again(2, 'a');
     expect(harness.started()).toEqual([1, 2]);

@@ -1,0 +1,70 @@
+import type { DriverMessage, DriverSubscriptionRequest } from '../../../core/driver/driver.js';
+import { queueMicrotask, realTimeOf } from '../../../core/util/clock.js';
+import type { Clock } from '../../../core/util/clock.js';
+import type { ConsumerInfo } from '../jetstream-api.js';
+
+/** How long the first redelivery waits for the others. Deferred events are pending too, but do not arrive. */
+const maxHoldMs = 500;
+
+/**
+ * Collects the events that were pending when a subscription started, and passes them on in stored order. The server does
+ * not keep their order when a client leaves [JS-CONS-7].
+ */
+export class Resequencer {
+  /** `undefined` while events are passed on as they arrive. */
+  private held: DriverMessage[] | undefined;
+  private missingCount = 0;
+  private lastSentSequence = 0;
+  private cancelTimer: (() => void) | undefined;
+
+  constructor(
+    private readonly request: Pick<DriverSubscriptionRequest, 'maxInFlight' | 'ackWaitMs'>,
+    private readonly clock: Clock,
+    private readonly deliver: (message: DriverMessage) => void,
+  ) {}
+
+  /** Whether all pending events have arrived together, which shows that none of them was deferred. */
+  get isComplete(): boolean {
+    return this.lastSentSequence > 0 && this.missingCount === 0;
+  }
+
+  /** Call it before the first pull request. */
+  start({ num_ack_pending: pendingCount, delivered }: Pick<ConsumerInfo, 'num_ack_pending' | 'delivered'>): void {
+    this.missingCount = pendingCount;
+    this.lastSentSequence = delivered.stream_seq;
+    if (pendingCount > 0) this.held = [];
+  }
+
+  accept(message: DriverMessage): void {
+    const { held } = this;
+    if (held === undefined) {
+      this.deliver(message);
+      return;
+    }
+    held.push(message);
+    // The server sends a new event only when no redelivery is due.
+    const isNew = message.sequence > this.lastSentSequence;
+    if (!isNew) this.missingCount -= 1;
+    if (isNew || this.missingCount === 0 || held.length >= this.request.maxInFlight) this.flush();
+    else if (held.length === 1) this.flushLater();
+  }
+
+  /** Drops the held events. The subscription naks them. */
+  close(): void {
+    this.held = undefined;
+    this.cancelTimer?.();
+  }
+
+  private flushLater(): void {
+    const { clock, request } = this;
+    // The harness's `settle()` does not wait for timers, and its broker sends a batch in one write.
+    if (realTimeOf(clock) !== clock) queueMicrotask(() => this.flush());
+    else this.cancelTimer = clock.after(Math.min(maxHoldMs, request.ackWaitMs / 20), () => this.flush());
+  }
+
+  private flush(): void {
+    const { held = [] } = this;
+    this.close();
+    for (const message of held.sort((a, b) => a.sequence - b.sequence)) this.deliver(message);
+  }
+}
