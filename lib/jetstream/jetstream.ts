@@ -36,7 +36,10 @@ export function jetstream(options: JetStreamOptions = {}): StanDriverChoice {
     declare: readDeclared(declare, location),
   });
   if (resolved.existing === 'update' && resolved.streams === 'require')
-    throw new InvalidOptionError('existing', "'keep' with streams: 'require', which changes none", 'update', location);
+    throw new InvalidOptionError('existing', "'keep'", 'update', {
+      ...location,
+      conflict: "cannot be 'update' with streams: 'require', which never changes a stream; remove one of them",
+    });
   return driverChoice(jetStreamBroker, (connection, clock) => new JetStreamDriver(connection, resolved, { clock }));
 }
 
@@ -62,8 +65,14 @@ function assertNoOverlaps(streams: readonly DeclaredStream[], { owner }: OptionL
         subjects.some((one) => covers(one, subject) || covers(subject, one)),
       );
       if (shared === undefined && other.name !== name) continue;
-      const expected = `names and subjects that no other stream has, as "${name}" does`;
-      throw new InvalidOptionError('declare', expected, shared ?? other.name, { owner });
+      const conflict =
+        shared === undefined
+          ? `has two streams named "${name}"; rename or merge them`
+          : `has "${shared}" in the streams "${name}" and "${other.name}"; a subject can belong to only one stream`;
+      throw new InvalidOptionError('declare', 'names and subjects that no other stream has', shared ?? other.name, {
+        owner,
+        conflict,
+      });
     }
 }
 

@@ -102,8 +102,9 @@ export class RequestContract<
       const extras = { queue: options.queue, [requestRulesKey]: this.getRules(subject, owner) };
       rememberDecorated(target, propertyKey, method);
       if (getNestPatterns(method) !== undefined)
-        throw new InvalidOptionError('pattern', 'the only one of its method, since Nest keeps only one', subject, {
+        throw new InvalidOptionError('pattern', 'the only one of its method', subject, {
           owner,
+          conflict: `cannot be combined with another pattern, since Nest keeps only one; give "${subject}" a method of its own`,
         });
       MessagePattern(subject, transport, extras)(target, propertyKey, descriptor);
     };

@@ -7,7 +7,7 @@ import type { BatchRun } from '../core/batches/batch-run.js';
 import { BatchWrites } from '../core/batches/batch-writes.js';
 import { findRollback, InstanceSnapshot, watchItem } from '../core/batches/rolled-back-instances.js';
 import { BatchRerunError } from '../core/errors/delivery.js';
-import { ignoreRejection } from '../core/errors/describe.js';
+import { describeValue, ignoreRejection } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { EventStoreError } from '../core/errors/stores-and-tools.js';
 import { getMessageId } from '../core/exactly-once/gated-handler.js';
@@ -247,10 +247,10 @@ function isStale({ run, isSpoiled }: Entry<unknown>): boolean {
 function checkForRollback({ item, run }: Entry<unknown>): InvalidOptionError | undefined {
   const rollback = run === undefined ? undefined : findRollback(item);
   if (rollback === undefined) return undefined;
-  const expected =
-    'a new instance, since a failed write has changed this one and another write could skip it as saved; ' +
+  const conflict =
+    'was changed by a failed write, so another write could skip it as already saved; ' +
     'create or load entities in the handler or in the write instead of caching them';
-  return new InvalidOptionError('item', expected, item, { ...rollback, owner: 'StanBatch.add()' });
+  return new InvalidOptionError('item', 'a new instance', item, { ...rollback, owner: 'StanBatch.add()', conflict });
 }
 
 /** Captured at import: the tenant, trace or transaction of the first event must not apply to the rest of its batch. */
@@ -259,8 +259,11 @@ const rootContext = new AsyncResource('StanBatch');
 /** A failed `add()` may be repeated, for example by an interceptor that retries. */
 function assertNotAdded({ id, target }: InboxRecord, added: readonly InboxRecord[]): void {
   if (!added.some((other) => other.id === id && other.target.consumer === target.consumer && !other.hasFailed)) return;
-  const expected =
-    'an id that this run of the handler has not added yet, since the item would be skipped as a duplicate; ' +
+  const conflict =
+    `is ${describeValue(id)} for two items of one run, so the second would be skipped as a duplicate; ` +
     'add one item per event, derive a distinct id from each item, or give each batch its own inbox.consumer';
-  throw new InvalidOptionError('inbox.id', expected, id, { owner: 'StanBatch' });
+  throw new InvalidOptionError('inbox.id', 'an id that this run of the handler has not added yet', id, {
+    owner: 'StanBatch',
+    conflict,
+  });
 }

@@ -63,12 +63,12 @@ function assertCompatible(below: NestPatterns, transport: symbol, owner: string)
   if (below.isMessageHandler)
     throw new MessagePatternUnsupportedError('@MessagePattern', `${owner}: ${String(below.patterns[0])}`);
   if (below.transport === undefined || below.transport === transport) return;
-  throw new InvalidOptionError(
-    'transport',
-    'one transport for all decorators of a method, since Nest keeps only one; give the other pattern a method of its own',
-    below.transport,
-    { owner },
-  );
+  throw new InvalidOptionError('transport', 'one transport for all decorators of a method', below.transport, {
+    owner,
+    conflict:
+      'differs between the decorators of the method, and Nest keeps only one; ' +
+      'give the other pattern a method of its own',
+  });
 }
 
 /** The patterns that are already on the method. Those of an `@EventPattern` keep their own options. */

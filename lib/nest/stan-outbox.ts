@@ -182,7 +182,10 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 
   private assertEnabled(): void {
     if (!this.isEnabled)
-      throw new InvalidOptionError('outbox', 'true, in order to use StanOutbox', undefined, { owner });
+      throw new InvalidOptionError('outbox', 'true, in order to use StanOutbox', undefined, {
+        owner,
+        conflict: 'is off, so StanOutbox cannot be used; set outbox: true and store',
+      });
   }
 
   private async encode(

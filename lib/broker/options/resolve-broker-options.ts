@@ -32,8 +32,14 @@ export function resolveBrokerOptions(input: StanBrokerOptions): ResolvedBrokerOp
 
 /** On JetStream, limits are part of each stream's configuration. */
 function assertNoStanOptions({ limits, store = 'memory' }: StanBrokerOptions): void {
-  if (limits !== undefined) throw new BrokerOptionError('limits', limits, 'to be left out with jetstream: true');
-  if (store !== 'memory') throw new BrokerOptionError('store', store, "'memory' with jetstream: true");
+  if (limits !== undefined)
+    throw new BrokerOptionError('limits', limits, 'to be left out with jetstream: true', {
+      conflict: 'cannot be combined with jetstream: true; set the limits on each stream instead',
+    });
+  if (store !== 'memory')
+    throw new BrokerOptionError('store', store, "'memory' with jetstream: true", {
+      conflict: 'cannot be combined with jetstream: true, which keeps everything in memory; remove it',
+    });
 }
 
 interface ResolvedParts {

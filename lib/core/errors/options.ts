@@ -3,7 +3,7 @@ import { describeValue } from './describe.js';
 import { isSecretName } from './redact.js';
 
 /**
- * An option is unknown, or has an invalid value. Thrown before any connection is opened.
+ * An option is unknown, has an invalid value, or conflicts with another option. Thrown before any connection is opened.
  * @publicApi
  */
 export class InvalidOptionError extends StanError {
@@ -26,7 +26,7 @@ export class InvalidOptionError extends StanError {
     const isSecret = isSecretName(option) || isSecretName(nearest ?? '');
     const isLiteral = ['string', 'number', 'bigint'].includes(typeof received) && received !== '';
     const shown = isSecret && isLiteral ? `a ${typeof received} (not shown)` : describeValue(received);
-    super(formatMessage({ option, expected, shown, nearest, owner }), cause === undefined ? undefined : { cause });
+    super(formatMessage(option, expected, shown, details), cause === undefined ? undefined : { cause });
     this.received = shown;
     this.nearest = nearest;
     this.owner = owner;
@@ -40,23 +40,22 @@ export class InvalidOptionError extends StanError {
 export interface InvalidOptionDetails extends ErrorOptions {
   readonly nearest?: string | undefined;
   readonly owner?: string | undefined;
-}
-
-interface MessageParts {
-  readonly option: string;
-  readonly expected: string;
-  readonly shown: string;
-  readonly nearest: string | undefined;
-  readonly owner: string | undefined;
+  /**
+   * For a value that is valid alone, but not with another option or on this broker: what conflicts, why, and what to do.
+   * It follows the option's name in the message, instead of "expected X, got Y". @internal
+   */
+  readonly conflict?: string | undefined;
 }
 
 /** The `expected` of an {@link InvalidOptionError} whose option does not exist. */
 export const knownOption = 'a known option';
 
-function formatMessage({ option, expected, shown, nearest, owner }: MessageParts): string {
+function formatMessage(option: string, expected: string, shown: string, details: InvalidOptionDetails): string {
+  const { nearest, owner, conflict } = details;
   const ownerText = owner === undefined ? '' : ` of ${owner}`;
   const hint = nearest === undefined ? '' : `; did you mean ${JSON.stringify(nearest)}?`;
   if (expected === knownOption) return `unknown option "${option}"${ownerText}${hint}`;
+  if (conflict !== undefined) return `option "${option}"${ownerText} ${conflict}${hint}`;
   return `option "${option}"${ownerText}: expected ${expected}, got ${shown}${hint}`;
 }
 

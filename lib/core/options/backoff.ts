@@ -10,9 +10,13 @@ import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from './sub
 export function assertNoDeliveryLimit(given: StanSubscriptionOptions, location: OptionLocation): void {
   for (const name of ['maxDeliveries', 'sparesOutages'] as const) {
     if (given[name] === undefined || given[name] === false) continue;
-    const expected =
-      'no value next to backoffMs, whose length limits the deliveries: remove it, or set backoffMs: false';
-    throw new InvalidOptionError(optionName(location, name), expected, given[name], { owner: location.owner });
+    const conflict =
+      'cannot be combined with backoffMs, whose length already limits the deliveries; ' +
+      `remove ${name}, or set backoffMs: false`;
+    throw new InvalidOptionError(optionName(location, name), 'no value next to backoffMs', given[name], {
+      owner: location.owner,
+      conflict,
+    });
   }
 }
 
@@ -23,18 +27,25 @@ export function assertNoDeliveryLimit(given: StanSubscriptionOptions, location: 
 export function assertBackoffOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   const name = options.backoffMs === undefined ? 'perKey' : 'backoffMs';
   const conflict = options[name] === undefined ? undefined : findConflict(options);
-  if (conflict !== undefined) throw new InvalidOptionError(name, `false ${conflict}`, options[name], { owner });
+  if (conflict !== undefined) throw new InvalidOptionError(name, 'false', options[name], { owner, conflict });
 }
 
 function findConflict(options: ResolvedSubscriptionOptions): string | undefined {
-  if (options.ackMode === 'onDelivery') return 'with ackMode "onDelivery", which acks an event before it can fail';
+  if (options.ackMode === 'onDelivery') return describeOnDelivery('acks an event before it can fail');
   if (options.queueGroup === undefined || options.durableName === undefined)
-    return 'without a durable queue group, since a restart would forget waiting events: use durableQueue()';
-  if (options.singleActive === true) return 'with singleActive, since a handover would end the delay: use version';
-  if (options.lane !== undefined) return 'with lane, since a restart would lose the order of a key: use version';
+    return 'needs a durable queue group, since a restart would forget waiting events; use durableQueue()';
+  if (options.singleActive === true)
+    return 'cannot be combined with singleActive, since a handover would end the delay; keep the order with the option version instead';
+  if (options.lane !== undefined)
+    return 'cannot be combined with lane, since a restart would lose the order of a key; keep the order with the option version instead';
   if (options.maxInFlight === 1)
-    return 'with maxInFlight: 1, since a waiting event would block the subject: use version, or concurrency: 1';
+    return 'cannot be combined with maxInFlight: 1, since a waiting event would block the subject; use concurrency: 1 or the option version instead';
   return undefined;
+}
+
+/** The conflict of an option with the ack mode `'onDelivery'`. */
+export function describeOnDelivery(effect: string): string {
+  return `cannot be combined with ackMode "onDelivery", which ${effect}; set it to false, or use another ackMode`;
 }
 
 /**
@@ -49,6 +60,11 @@ export function assertBackoffWithin(
 ): void {
   const totalMs = backoffMs.reduce((sum, ms) => sum + ms, 0);
   if (totalMs < limit.ms) return;
-  const expected = `a total below ${limit.name} (${limit.ms} ms), after which ${limit.effect}: raise that limit`;
-  throw new InvalidOptionError('backoffMs', expected, totalMs, { owner });
+  const conflict =
+    `adds up to ${totalMs} ms, but ${limit.name} is ${limit.ms} ms, after which ${limit.effect}; ` +
+    'raise that limit, or shorten the delays';
+  throw new InvalidOptionError('backoffMs', `a total below ${limit.name} (${limit.ms} ms)`, totalMs, {
+    owner,
+    conflict,
+  });
 }

@@ -92,8 +92,9 @@ export function assertSchedulable(
   owner: string,
 ): void {
   if (noOverlap && options.ackMode === 'onDelivery')
-    throw new InvalidOptionError('ackMode', 'an ack at the end of the run, which noOverlap waits for', 'onDelivery', {
+    throw new InvalidOptionError('ackMode', 'an ack at the end of the run', 'onDelivery', {
       owner,
+      conflict: 'cannot be "onDelivery" with noOverlap, which takes the ack as the end of a run; use "afterHandler"',
     });
   if (isPattern(subject))
     throw new InvalidOptionError('subject', 'a subject without wildcards, since @StanCron publishes to it', subject, {
@@ -101,6 +102,7 @@ export function assertSchedulable(
     });
   const missing = (['queueGroup', 'durableName'] as const).find((name) => options[name] === undefined);
   if (missing === undefined) return;
-  const expected = 'a name, since @StanCron needs a durable queue group: use StanModule.forRoot() or durableQueue()';
-  throw new InvalidOptionError(missing, expected, false, { owner });
+  const conflict =
+    'must be set, since @StanCron needs a durable queue group; use StanModule.forRoot() or durableQueue()';
+  throw new InvalidOptionError(missing, 'a name', false, { owner, conflict });
 }

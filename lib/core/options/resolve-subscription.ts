@@ -1,6 +1,6 @@
 import { describeValue } from '../errors/describe.js';
 import { InvalidOptionError, InvalidSubjectError } from '../errors/options.js';
-import { assertBackoffOptions, assertNoDeliveryLimit } from './backoff.js';
+import { assertBackoffOptions, assertNoDeliveryLimit, describeOnDelivery } from './backoff.js';
 import type { ResolvedConnectionOptions } from './connection.js';
 import { InboxOptions, VersionOptions } from './exactly-once.js';
 import type { ResolvedVersionOptions } from './exactly-once.js';
@@ -131,8 +131,10 @@ function resolveConcurrency(
   const concurrency = own.concurrency ?? inherited;
   if (concurrency <= maxInFlight) return concurrency;
   if (own.concurrency === undefined && own.maxInFlight !== undefined) return maxInFlight;
-  const expected = `at most maxInFlight (${maxInFlight})`;
-  throw new InvalidOptionError('concurrency', expected, concurrency, { owner });
+  const conflict =
+    `is ${concurrency}, but the server sends at most maxInFlight (${maxInFlight}) events at a time; ` +
+    'lower concurrency, or raise maxInFlight';
+  throw new InvalidOptionError('concurrency', `at most maxInFlight (${maxInFlight})`, concurrency, { owner, conflict });
 }
 
 /** These cannot work with `ackMode: 'onDelivery'`, where the event is acked before it can fail. */
@@ -151,33 +153,35 @@ export function assertConsistent(options: ResolvedSubscriptionOptions, { owner }
   assertBackoffOptions(options, owner);
   if (ackMode === 'onDelivery') assertNoFailureOptions(options, owner);
   if (ackMode === 'onDelivery' && options.rateLimit !== undefined) {
-    const expected = 'false with ackMode "onDelivery", where nothing limits how many events wait in memory';
-    throw new InvalidOptionError('rateLimit', expected, options.rateLimit, { owner });
+    const conflict = describeOnDelivery('does not limit how many events wait in memory');
+    throw new InvalidOptionError('rateLimit', 'false', options.rateLimit, { owner, conflict });
   }
   assertExactlyOnceOptions(options, owner);
   assertSingleActiveOptions(options, owner);
   if (onUndecodable === 'deadLetter' && deadLetter === undefined) {
-    const expected = '"leave" or "ack", unless deadLetter: { subject } is set';
-    throw new InvalidOptionError('onUndecodable', expected, onUndecodable, { owner });
+    const conflict =
+      'is "deadLetter", but there is no dead-letter subject; ' + 'set deadLetter: { subject }, or use "leave" or "ack"';
+    throw new InvalidOptionError('onUndecodable', '"leave" or "ack"', onUndecodable, { owner, conflict });
   }
 }
 
 function assertSingleActiveOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   const { singleActive, queueGroup, durableName, lane, concurrency, ackMode } = options;
   if (singleActive === undefined) return;
-  let expected: string | undefined;
+  let conflict: string | undefined;
   if (queueGroup === undefined || durableName === undefined)
-    expected = 'false without a durable queue group, such as durableQueue() returns';
-  else if (lane === undefined && concurrency > 1) expected = 'false, unless lane or concurrency: 1 is set';
-  else if (ackMode === 'onDelivery') expected = 'false with ackMode "onDelivery", which does not wait for the handler';
-  if (expected !== undefined) throw new InvalidOptionError('singleActive', expected, true, { owner });
+    conflict = 'needs a durable queue group; use StanModule.forRoot() or durableQueue()';
+  else if (lane === undefined && concurrency > 1)
+    conflict = 'cannot keep the order while events run concurrently; set lane or concurrency: 1';
+  else if (ackMode === 'onDelivery') conflict = describeOnDelivery('does not wait for the handler');
+  if (conflict !== undefined) throw new InvalidOptionError('singleActive', 'false', true, { owner, conflict });
 }
 
 function assertNoFailureOptions(options: ResolvedSubscriptionOptions, owner: string | undefined): void {
   for (const name of failureOptions) {
     if (options[name] === undefined) continue;
-    const expected = 'false, since with ackMode "onDelivery" the event is acked before the handler runs';
-    throw new InvalidOptionError(name, expected, options[name], { owner });
+    const conflict = describeOnDelivery('acks an event before the handler runs');
+    throw new InvalidOptionError(name, 'false', options[name], { owner, conflict });
   }
 }
 
@@ -186,23 +190,21 @@ function assertExactlyOnceOptions(options: ResolvedSubscriptionOptions, owner: s
   const name = version === undefined ? 'inbox' : 'version';
   if (version === undefined && inbox === undefined) return;
   if (version !== undefined && inbox !== undefined) {
-    throw new InvalidOptionError('inbox', 'false with version, which already applies each event once', inbox, {
-      owner,
-    });
+    const conflict = 'cannot be combined with version, which already applies each event once; set inbox: false';
+    throw new InvalidOptionError('inbox', 'false', inbox, { owner, conflict });
   }
   if (ackMode !== 'afterHandler') {
-    throw new InvalidOptionError(
-      'ackMode',
-      `"afterHandler" with ${name}: the event is acked after the commit`,
-      ackMode,
-      {
-        owner,
-      },
-    );
+    const conflict = `cannot be "${ackMode}" with ${name}, which acks the event after the commit; use "afterHandler"`;
+    throw new InvalidOptionError('ackMode', '"afterHandler"', ackMode, { owner, conflict });
   }
   if (version !== undefined && version.waitMs >= ackWaitMs / 2) {
-    const expected = `less than half of ackWaitMs (${ackWaitMs})`;
-    throw new InvalidOptionError('version.waitMs', expected, version.waitMs, { owner });
+    const conflict =
+      `is ${version.waitMs}, but must be less than half of ackWaitMs (${ackWaitMs}) to avoid redeliveries; ` +
+      'lower it, or raise ackWaitMs';
+    throw new InvalidOptionError('version.waitMs', `less than half of ackWaitMs (${ackWaitMs})`, version.waitMs, {
+      owner,
+      conflict,
+    });
   }
 }
 
@@ -230,31 +232,47 @@ export function assertSubscribable(intended: IntendedSubscription): void {
   if (problem !== undefined) throw new InvalidSubjectError(subject, problem);
   const { queueGroup, durableName, deadLetter, singleActive } = subscription;
   if (durableName !== undefined && queueGroup === undefined && connection.clientIdIsGenerated) {
-    const expected = `a fixed id, or a queueGroup together with durableName "${durableName}"`;
-    throw new InvalidOptionError('clientId', expected, connection.clientId, { owner: where });
+    const conflict =
+      `is generated at each start, so the durable "${durableName}" would not be found after a restart; ` +
+      'set a fixed clientId, or add a queueGroup';
+    throw new InvalidOptionError('clientId', 'a fixed id', connection.clientId, { owner: where, conflict });
   }
   if (singleActive === true && connection.driver === undefined) {
-    const expected = `false on NATS Streaming, which sends events to all members: use version there, or JetStream, with ${jetStreamChoice}`;
-    throw new InvalidOptionError('singleActive', expected, singleActive, { owner: where });
+    const conflict =
+      'is not supported on NATS Streaming, which sends events to all members of a group; ' +
+      `keep the order with the option version, or use ${jetStreamChoice}`;
+    throw new InvalidOptionError('singleActive', 'false', singleActive, { owner: where, conflict });
   }
   if (subscription.backoffMs !== undefined && connection.driver === undefined) {
-    const expected =
-      `false on NATS Streaming, which cannot delay a redelivery: use JetStream, with ${jetStreamChoice}, or catch the error and add a ` +
-      'delayed event to the outbox';
-    throw new InvalidOptionError('backoffMs', expected, subscription.backoffMs, { owner: where });
+    const conflict =
+      'is not supported on NATS Streaming, which cannot delay a redelivery; ' +
+      `use ${jetStreamChoice}, or catch the error and add a delayed event to the outbox`;
+    throw new InvalidOptionError('backoffMs', 'false', subscription.backoffMs, { owner: where, conflict });
   }
   const { perKey, rateLimit } = subscription;
   if (perKey !== undefined && connection.driver === undefined) {
-    const expected = `false on NATS Streaming, which cannot take an event back: use JetStream, with ${jetStreamChoice}`;
-    throw new InvalidOptionError('perKey', expected, perKey, { owner: where });
+    const conflict = `is not supported on NATS Streaming, which cannot delay a redelivery; use ${jetStreamChoice}`;
+    throw new InvalidOptionError('perKey', 'false', perKey, { owner: where, conflict });
   }
   if (typeof rateLimit === 'object' && connection.driver === undefined) {
-    const expected = `the name of a limiter in rateLimiters on NATS Streaming, since perSecond needs JetStream: use ${jetStreamChoice}`;
-    throw new InvalidOptionError('rateLimit', expected, rateLimit, { owner: where });
+    const conflict =
+      'has perSecond, which is not supported on NATS Streaming; ' +
+      `pass the name of a limiter in rateLimiters, or use ${jetStreamChoice}`;
+    throw new InvalidOptionError('rateLimit', 'the name of a limiter in rateLimiters', rateLimit, {
+      owner: where,
+      conflict,
+    });
   }
   if (deadLetter !== undefined && covers(subject, deadLetter.subject)) {
-    const expected = `a subject other than the handler's own, ${subject}`;
-    throw new InvalidOptionError('deadLetter.subject', expected, deadLetter.subject, { owner: where });
+    const conflict =
+      `is "${deadLetter.subject}", so the handler of "${subject}" would receive its own dead letters; ` +
+      'use another subject';
+    throw new InvalidOptionError(
+      'deadLetter.subject',
+      `a subject other than the handler's own, ${subject}`,
+      deadLetter.subject,
+      { owner: where, conflict },
+    );
   }
 }
 

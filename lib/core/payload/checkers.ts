@@ -156,7 +156,11 @@ function flatten(errors: readonly ValidationError[], parent: string): PayloadIss
 
 function notInstalled(name: string, option: string, owner: Owner): (cause: unknown) => InvalidOptionError {
   return (cause) =>
-    new InvalidOptionError(option, `${name} beside a class: npm i ${name}`, undefined, { owner, cause });
+    new InvalidOptionError(option, `${name} to be installed`, undefined, {
+      owner,
+      cause,
+      conflict: `is a class, which needs the package ${name}; run npm i ${name}`,
+    });
 }
 
 /**

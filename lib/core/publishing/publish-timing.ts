@@ -22,10 +22,13 @@ export function parseTiming(options: StanEmitOptions, isStan: boolean): PublishS
   if (delayMs === undefined && at === undefined && options.ttlMs === undefined) return undefined;
   const owner = 'emitAsync()';
   if (isStan && (delayMs !== undefined || at !== undefined)) {
-    const expected =
-      `nothing on NATS Streaming, which keeps no event for later: use ${jetStreamChoice}, with nats-server 2.12 or later, ` +
-      'add the event to StanOutbox, or have the handler throw RetryLaterException until the event is due';
-    throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', expected, at ?? delayMs, { owner });
+    const conflict =
+      'is not supported on NATS Streaming; ' +
+      `add the event to StanOutbox, or use nats-server 2.14 or later with ${jetStreamChoice}`;
+    throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', 'nothing on NATS Streaming', at ?? delayMs, {
+      owner,
+      conflict,
+    });
   }
   const ttlMs = parseTtl(options.ttlMs, isStan, owner);
   const atMs = resolveDueTime(delayMs, at, owner);
@@ -54,13 +57,10 @@ export function parseOutboxTiming(
 export function assertCancelable(subject: string, id: unknown, isStan: boolean): void {
   assertSubject(subject);
   const details = { owner: 'cancel()' };
-  if (isStan)
-    throw new InvalidOptionError(
-      'driver',
-      `JetStream, since NATS Streaming keeps no event for later: use ${jetStreamChoice}`,
-      undefined,
-      details,
-    );
+  if (isStan) {
+    const conflict = `must be JetStream, since NATS Streaming has no delayed events; use StanOutbox, or ${jetStreamChoice}`;
+    throw new InvalidOptionError('driver', 'JetStream', undefined, { ...details, conflict });
+  }
   if (typeof id !== 'string' || id === '')
     throw new InvalidOptionError('id', 'the id of an event, as text', id, details);
 }
@@ -68,8 +68,8 @@ export function assertCancelable(subject: string, id: unknown, isStan: boolean):
 function parseTtl(ttlMs: unknown, isStan: boolean, owner: string): number | undefined {
   if (ttlMs === undefined) return undefined;
   if (isStan) {
-    const expected = `nothing on NATS Streaming, whose channels have limits of their own; it needs ${jetStreamChoice}`;
-    throw new InvalidOptionError('ttlMs', expected, ttlMs, { owner });
+    const conflict = `is not supported on NATS Streaming; set max_age on the channel, or use ${jetStreamChoice}`;
+    throw new InvalidOptionError('ttlMs', 'nothing on NATS Streaming', ttlMs, { owner, conflict });
   }
   const ms = parseSetting(ttlMs, Number.isFinite);
   if (typeof ms === 'number' && ms >= minTtlMs && ms <= maxInt64DurationMs) return ms;
@@ -78,7 +78,10 @@ function parseTtl(ttlMs: unknown, isStan: boolean, owner: string): number | unde
 
 function resolveDueTime(delayMs: unknown, at: unknown, owner: string): number | undefined {
   if (delayMs !== undefined && at !== undefined)
-    throw new InvalidOptionError('delayMs', 'to be left out beside at', delayMs, { owner });
+    throw new InvalidOptionError('delayMs', 'to be left out beside at', delayMs, {
+      owner,
+      conflict: 'cannot be combined with "at", since both set the due time; remove one of them',
+    });
   if (at !== undefined) {
     if (isDate(at) && at.getTime() >= minDueTimeMs && at.getTime() < maxDueTimeMs) return Math.max(0, at.getTime());
     throw new InvalidOptionError('at', 'a valid Date from the year 1678 and before the year 2262', at, { owner });

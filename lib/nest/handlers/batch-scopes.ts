@@ -53,8 +53,13 @@ export class BatchScopes {
   private claimDefaultConsumer(handler: SubscribableHandler, consumer: string): void {
     const { name, subject, service, hasStableService, options } = handler;
     if (!hasStableService) {
-      const expected = 'inbox.consumer, or a queueGroup, durableName or clientId that is the same after a restart';
-      throw new InvalidOptionError('inbox', expected, service, { owner: `the StanBatch in ${name}` });
+      const conflict =
+        'needs a name for its records that stays the same across restarts; ' +
+        'set inbox.consumer, a queueGroup, a durableName or a fixed clientId';
+      throw new InvalidOptionError('inbox', 'inbox.consumer or a fixed name', service, {
+        owner: `the StanBatch in ${name}`,
+        conflict,
+      });
     }
     // Each handler would see the other's ids as duplicates.
     const owner = this.owners.get(consumer) ?? handler;
@@ -75,8 +80,11 @@ export class BatchScopes {
 /** Such a handler would hold one database connection while it waits for another, and could exhaust the pool. */
 function assertNoTransaction({ name, options: { inbox, version } }: SubscribableHandler): void {
   if (inbox === undefined && version === undefined) return;
-  const expected = 'false in a handler that calls StanBatch.add(); set inbox on the batch instead';
-  throw new InvalidOptionError(version === undefined ? 'inbox' : 'version', expected, version ?? inbox, {
+  const conflict =
+    'cannot be combined with StanBatch.add(), since the handler would hold a database connection while it waits; ' +
+    'set inbox on the batch instead';
+  throw new InvalidOptionError(version === undefined ? 'inbox' : 'version', 'false', version ?? inbox, {
     owner: name,
+    conflict,
   });
 }

@@ -192,8 +192,15 @@ function toSubscribable(
 /** A wildcard pattern may match its own replay subject, and would then receive each replayed event forever. */
 function assertNoReplayLoop(subject: string, { deadLetter }: ResolvedSubscriptionOptions, owner: string): void {
   if (deadLetter === undefined || !covers(subject, replaySubject(deadLetter.subject))) return;
-  const expected = `a subject whose replays, on "${replaySubject(deadLetter.subject)}", are not handled by ${subject}`;
-  throw new InvalidOptionError('deadLetter.subject', expected, deadLetter.subject, { owner });
+  const conflict =
+    `would cause a loop, since "${subject}" matches its replay subject "${replaySubject(deadLetter.subject)}"; ` +
+    'use a subject outside of that pattern';
+  throw new InvalidOptionError(
+    'deadLetter.subject',
+    `a subject whose replays are not handled by ${subject}`,
+    deadLetter.subject,
+    { owner, conflict },
+  );
 }
 
 function assertKnownLimiter(
@@ -276,8 +283,8 @@ function resolveCronStore(
     isInHarness ? ` (pass the test harness ${remedy}, or schedules: false)` : '';
   const exclusive = scheduled.find(({ cron }) => cron?.noOverlap === true);
   if (exclusive !== undefined) {
-    const expected = `false on NATS Streaming, since it needs JetStream${inHarness("broker: 'jetstream'")}`;
-    throw new InvalidOptionError('noOverlap', expected, true, { owner: exclusive.name });
+    const conflict = `is not supported on NATS Streaming; use JetStream${inHarness("broker: 'jetstream'")}`;
+    throw new InvalidOptionError('noOverlap', 'false', true, { owner: exclusive.name, conflict });
   }
   const remedy = inHarness("server: { store: new MemoryEventStore() }, broker: 'jetstream'");
   return requireStore(options, `the @StanCron of ${scheduled[0].name} on NATS Streaming`, remedy);
@@ -286,7 +293,7 @@ function resolveCronStore(
 /** With `inbox` or `version`, the event store counts the runs of an event. */
 function assertRunsAreKept({ name, options }: SubscribableHandler, store: StanEventStore | undefined): void {
   if (options.backoffMs === undefined || store?.recordRun === undefined) return;
-  const limit = { name: 'retentionMs of the store', ms: store.retentionMs, effect: 'the list would start over' };
+  const limit = { name: 'retentionMs of the store', ms: store.retentionMs, effect: 'the backoff would start over' };
   assertBackoffWithin(options.backoffMs, limit, name);
 }
 
@@ -298,16 +305,22 @@ export function requireStore(
 ): StanEventStore {
   const expected = `a StanEventStore, which ${neededBy} needs${remedy}`;
   const found: unknown = typeof store === 'function' ? store() : store;
-  if (!isEventStore(found)) throw new InvalidOptionError('store', expected, found, { owner: 'ServerStan' });
-  return found;
+  if (isEventStore(found)) return found;
+  const conflict = store === undefined ? `is not set, but ${neededBy} needs a StanEventStore${remedy}` : undefined;
+  throw new InvalidOptionError('store', expected, found, { owner: 'ServerStan', conflict });
 }
 
 /** With a new service name at each start, every event would be applied again. */
 function assertStableService({ name, service, hasStableService, options }: SubscribableHandler): void {
   if (hasStableService || options.inbox?.consumer !== undefined) return;
   const option = options.version === undefined ? 'inbox' : 'version';
-  const expected = `a queueGroup, a durableName or a clientId that stays the same across restarts, which ${option} needs`;
-  throw new InvalidOptionError(option, expected, service, { owner: name });
+  const conflict =
+    'needs a name for its records that stays the same across restarts; ' +
+    'set a queueGroup, a durableName or a fixed clientId';
+  throw new InvalidOptionError(option, 'a queueGroup, a durableName or a fixed clientId', service, {
+    owner: name,
+    conflict,
+  });
 }
 
 /** A service applies each version or id once, so two handlers in the same scope would skip each other's events. */
@@ -342,8 +355,8 @@ function assertSameVersionRules(
   const other = streams.get(stream);
   if (other === undefined) streams.set(stream, { rules, name });
   else if (other.rules !== rules) {
-    const expected = `${other.rules}, as ${other.name} has for the same stream`;
-    throw new InvalidOptionError('version', expected, rules, { owner: name });
+    const conflict = `has ${rules}, but ${other.name} has ${other.rules} for the same stream; give both the same values`;
+    throw new InvalidOptionError('version', other.rules, rules, { owner: name, conflict });
   }
 }
 

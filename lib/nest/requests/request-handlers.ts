@@ -23,8 +23,13 @@ export function splitHandlers(
   for (const [index, { name, subject }] of requestHandlers.entries()) {
     const other = requestHandlers.slice(0, index).find((earlier) => overlaps(earlier.subject, subject));
     if (other === undefined) continue;
-    const expected = `one that does not overlap "${other.subject}" of ${other.name}, since either could reply`;
-    throw new InvalidOptionError('pattern', expected, subject, { owner: name });
+    const conflict =
+      `is "${subject}", which overlaps "${other.subject}" of ${other.name}, so either handler could reply; ` +
+      'change one of the patterns';
+    throw new InvalidOptionError('pattern', `one that does not overlap "${other.subject}"`, subject, {
+      owner: name,
+      conflict,
+    });
   }
   return { eventHandlers: registered.filter((handler) => !isForRequests(handler)), requestHandlers };
 }

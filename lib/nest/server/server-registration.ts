@@ -1,3 +1,4 @@
+import { describeValue } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { Problem } from '../../core/reports/problems.js';
@@ -34,8 +35,13 @@ export class ServerRegistration {
   add(call: Omit<AddHandlerCall, 'extras'>, extras: Record<string, unknown> | undefined): void {
     const { pattern, callback, isEventHandler } = call;
     if (this.isLocked && !this.options.publishOnly && !this.registry.isInController) {
-      const expected = 'a call before startService() or listen(), as in onModuleInit(); the server has already started';
-      throw new InvalidOptionError('pattern', expected, pattern, { owner: 'addHandler()' });
+      const conflict =
+        `is ${describeValue(pattern)}, which cannot be subscribed since the server has already started; ` +
+        'call addHandler() before startService() or listen(), as in onModuleInit()';
+      throw new InvalidOptionError('pattern', 'a call before startService() or listen()', pattern, {
+        owner: 'addHandler()',
+        conflict,
+      });
     }
     callback.isEventHandler = isEventHandler;
     callback.extras = extras ?? {};

@@ -346,8 +346,8 @@ export class Subscriptions {
     if (this.open.some((subscription) => subscription.subject === subject)) return;
     const found = [...this.handlers.keys()].find((handler) => covers(handler.subject, subject));
     if (found === undefined) return;
-    const expected = `"${found.subject}", the pattern of ${found.name}, which can only be paused as a whole`;
-    throw new InvalidOptionError('subject', expected, subject, { owner: 'ServerStan.pause()' });
+    const conflict = `is "${subject}", which ${found.name} receives through a pattern; pause "${found.subject}" as a whole`;
+    throw new InvalidOptionError('subject', `"${found.subject}"`, subject, { owner: 'ServerStan.pause()', conflict });
   }
 
   /** One problem for each pause, and for each handler that could not resume. */

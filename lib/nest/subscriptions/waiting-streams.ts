@@ -115,8 +115,12 @@ export class WaitingStreams {
   private getService({ options, name }: SubscribableHandler): string {
     const service = options.queueGroup ?? this.context.options.service ?? options.durableName;
     if (service !== undefined) return service;
-    const expected = 'a queueGroup or a service name next to perSecond, so that instances can share the limit';
-    throw new InvalidOptionError('rateLimit', expected, options.rateLimit, { owner: name });
+    const conflict =
+      'has perSecond, which needs a name under which instances share the limit; set service or queueGroup';
+    throw new InvalidOptionError('rateLimit', 'a queueGroup or a service name', options.rateLimit, {
+      owner: name,
+      conflict,
+    });
   }
 }
 

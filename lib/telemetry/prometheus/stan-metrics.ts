@@ -56,6 +56,7 @@ export class StanMetrics {
     if (registry.getSingleMetric(`${prefix}handled_total`) !== undefined)
       throw new InvalidOptionError('registry', `a registry without "${prefix}handled_total"`, 'one that has it', {
         owner: 'StanMetrics',
+        conflict: `already has the metric "${prefix}handled_total"; close the other StanMetrics, or use another registry or prefix`,
       });
     const lags = new LagCollector(lag, this.servers);
     this.lags = lags;
