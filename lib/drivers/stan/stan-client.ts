@@ -2,6 +2,8 @@ import { StartPosition, connect } from 'node-nats-streaming';
 import type { SubscriptionOptions } from 'node-nats-streaming';
 
 import type { DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { ConnectFailedError } from '../../core/errors/connection.js';
+import { describeValue } from '../../core/errors/describe.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { createSignedLogin } from '../shared/signed-login.js';
@@ -37,6 +39,21 @@ export function createStanClient(
     throw error;
   }
   return client;
+}
+
+/**
+ * The client sizes its connect request in characters instead of bytes. With a non-ASCII subject it sends a truncated
+ * request, or throws a RangeError that nothing can catch. Source: nats 1.4.12 lib/nats.js (publish).
+ * @throws ConnectFailedError (STAN_CONNECT_FAILED)
+ */
+export function assertAsciiDiscovery({ servers, clusterId, connection }: ResolvedConnectionOptions): void {
+  const subjectParts = { clusterId, 'connection.discoverPrefix': connection['discoverPrefix'] };
+  for (const [name, value] of Object.entries(subjectParts)) {
+    if (typeof value !== 'string' || !/\P{ASCII}/u.test(value)) continue;
+    const reason = `${name} ${describeValue(value)} has non-ASCII characters, which node-nats-streaming cannot send`;
+    const advice = 'check it for full-width letters, typographic dashes and invisible characters';
+    throw new ConnectFailedError(servers, reason, { retryable: false, advice });
+  }
 }
 
 /**

@@ -21,7 +21,13 @@ import type { PingTarget, PingMonitorListener } from './liveness.js';
 import { OutboundCommands } from './outbound-commands.js';
 import { classifyStanError } from './server-errors.js';
 import { SessionPublishes } from './session-publishes.js';
-import { createStanClient, disablePingTimer, toClientOptions, toSubscriptionOptions } from './stan-client.js';
+import {
+  assertAsciiDiscovery,
+  createStanClient,
+  disablePingTimer,
+  toClientOptions,
+  toSubscriptionOptions,
+} from './stan-client.js';
 import type { VendorConnect } from './stan-client.js';
 import { getErrorText, toConnectError, toErrorOptions } from './stan-error-mapping.js';
 import { watchReconnects } from './transport-attempts.js';
@@ -155,6 +161,7 @@ export class StanSession {
       );
       signal.addEventListener('abort', abort);
       try {
+        assertAsciiDiscovery(this.options);
         const client = createStanClient(
           this.options.clusterId,
           this.options.clientId,

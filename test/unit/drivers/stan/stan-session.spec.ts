@@ -78,6 +78,21 @@ describe('a session that is being opened', () => {
     expect([harness.session.isReady(), harness.nats.closed, harness.abortListenerCount()]).toEqual([true, false, 0]);
   });
 
+  it.each([
+    ['clusterId', { clusterId: 'ｔｅｓｔ－ｃｌｕｓｔｅｒ' }],
+    ['clusterId', { clusterId: 'zürich' }],
+    ['connection.discoverPrefix', { connection: { discoverPrefix: '＿ＳＴＡＮ' } }],
+  ])('fails permanently, without a connection, if %s is not ASCII: %j', async (name, options) => {
+    const harness = new SessionHarness({ options });
+    const failed = harness.open().catch((reason: unknown) => reason);
+    expect(harness.session.native).toBeUndefined();
+    expect(await failed).toMatchObject({
+      code: 'STAN_CONNECT_FAILED',
+      retryable: false,
+      message: expect.stringMatching(`${name} ".+" has non-ASCII characters`),
+    });
+  });
+
   it("fails permanently if the vendor's client throws on its options", async () => {
     const cause = new Error('bad option');
     const harness = new SessionHarness({
