@@ -38,13 +38,13 @@ contract(
         await eventually(() => seen.data.includes('good'));
         expect(first.server.problems()).toEqual([]);
         expect(first.log.map(({ text }) => text)).toContainEqual(
-          expect.stringContaining('(delivery 1 of 3, try 1; next in 1s)'),
+          expect.stringContaining('(delivery 1 of 3, try 1); retrying in 1s'),
         );
         await first.close();
         const second = await service.start();
         await t.eventually(async () => (await service.countDeadLetters()) === 2);
         expect(second.log.map(({ text }) => text)).toContainEqual(
-          expect.stringContaining('(delivery 3 of 3, try 1; goes to the dead-letter subject)'),
+          expect.stringContaining('(delivery 3 of 3, try 1); sending it to the dead-letter subject'),
         );
         expect(lastAttempts).toEqual(
           expect.arrayContaining([

@@ -55,8 +55,8 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     const { server, creds, file } = await startWithOperator(kind);
     const refusals = {
       'cannot be read: ENOENT': () => rmSync(file),
-      'has no JWT of a user': () => writeFileSync(file, 'replace me'),
-      'has no seed of a user': () => writeFileSync(file, creds.slice(0, creds.indexOf('-----BEGIN USER NKEY'))),
+      'has no user JWT': () => writeFileSync(file, 'replace me'),
+      'has no user seed': () => writeFileSync(file, creds.slice(0, creds.indexOf('-----BEGIN USER NKEY'))),
       'has a damaged seed': () =>
         writeFileSync(
           file,

@@ -132,7 +132,9 @@ contract(
     });
 
     t.only('stanWire', 'fail to start with noOverlap', async () => {
-      await expect(createJob('0 2 * * *', { noOverlap: true }).start()).rejects.toThrow(/"noOverlap".*needs JetStream/);
+      await expect(createJob('0 2 * * *', { noOverlap: true }).start()).rejects.toThrow(
+        /"noOverlap".*not supported on NATS Streaming; use JetStream/,
+      );
     });
 
     it.each<[string, string, StanCronOptions, RegExp]>([

@@ -78,7 +78,9 @@ contract('a forRoot() service', (t) => {
       controllers,
       start: (app) => app.listen(0, '127.0.0.1'),
     });
-    await eventually(() => log.some(({ text }) => text.includes('Listener.handle get no events; start the app with')));
+    await eventually(() =>
+      log.some(({ text }) => text.includes('Listener.handle will get no events; start the app with')),
+    );
     expect(await health.check()).toMatchObject({
       stan: { status: 'down', problems: [expect.stringContaining('startService(app, port)')] },
     });
@@ -113,7 +115,7 @@ contract('a forRoot() service', (t) => {
         await startService(starting, 0, '127.0.0.1');
       },
     });
-    const warnings = () => log.filter(({ text }) => text.includes('came too late')).map(({ text }) => text);
+    const warnings = () => log.filter(({ text }) => text.includes('was called too late')).map(({ text }) => text);
     expect(warnings()).toEqual([]);
     app.useGlobalPipes(pipe);
     app.useGlobalPipes(pipe);
@@ -221,7 +223,7 @@ contract('a forRoot() service', (t) => {
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const first = await startServiceApp(t.broker, { options: { service }, controllers });
     // They are not counted in a stream that has other subjects.
-    const expected = `"${service}" handles "${subject}" from its first event on: (30 are stored, )?the oldest .*another name`;
+    const expected = `"${service}" handles "${subject}" from the beginning: (30 events are stored, )?the oldest .*another name`;
     await eventually(() => first.log.some(({ level, text }) => level === 'log' && new RegExp(expected).test(text)));
     await eventually(() => seen.count === 30);
     await first.close();
@@ -229,7 +231,7 @@ contract('a forRoot() service', (t) => {
     const next = await startServiceApp(t.broker, { options: { service }, controllers });
     await eventually(() => seen.count === 31);
     await quietFor(200);
-    expect(next.log.filter(({ text }) => text.includes('from its first event on'))).toEqual([]);
+    expect(next.log.filter(({ text }) => text.includes('from the beginning'))).toEqual([]);
   });
 
   it('logs neither a warning nor a hint at a rename if the first events came during a restart', async () => {
@@ -239,7 +241,7 @@ contract('a forRoot() service', (t) => {
     await emitAll(await t.client(), subject, upTo(2));
     await quietFor(5);
     const { log } = await startServiceApp(t.broker, { options: { service }, controllers });
-    await eventually(() => log.some(({ text }) => text.includes('from its first event on')));
+    await eventually(() => log.some(({ text }) => text.includes('from the beginning')));
     expect(log.filter(({ level, text }) => level === 'warn' || text.includes('another name'))).toEqual([]);
   });
 

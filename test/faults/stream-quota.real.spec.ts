@@ -58,7 +58,9 @@ describe("an account's stream quota", () => {
       await client.emitAsync('shipped', 1);
       expect(server.problems()).toEqual([]);
       expect(log.filter(({ level }) => level === 'warn').map(({ text }) => text)).toEqual([
-        expect.stringMatching(/backoffMs counts every delivery.*last room.*raise the account's limits, or add \{/),
+        expect.stringMatching(
+          /backoffMs counts every delivery.*only one more stream.*raise the account's limits, or add \{/,
+        ),
       ]);
       const limited = await startOrders({ ...(await startAccount(limits)), driver }, { rateLimit: { perSecond: 1 } });
       expect(limited.server.problems()).toEqual([]);

@@ -128,7 +128,7 @@ export class CronPublisher {
       this.setup.stored?.markAsRun(subject);
     }
     if (this.pending === due) this.pending = undefined;
-    if (problems.clear(this)) log(`the schedule of "${subject}" is published again`);
+    if (problems.clear(this)) log(`the schedule of "${subject}" is being published again`);
     this.check();
   }
 
@@ -165,7 +165,7 @@ export class CronPublisher {
 
   private report(error: unknown): void {
     const { subject, problems, warn } = this.setup;
-    const cause = `the schedule of "${subject}" is not published, and is retried every second: ${errorText(error, 500)}`;
+    const cause = `the schedule of "${subject}" cannot be published; retrying every second: ${errorText(error, 500)}`;
     if (problems.get(this) === undefined) warn(cause);
     problems.report(this, { kind: 'schedule', subject, cause });
   }

@@ -70,7 +70,7 @@ export class CronSchedule {
     if (isEither && (/^(\*|1-31$)/.test(day) || /^(\*|(0-[67]|1-7|sun-sat)$)/i.test(weekday)))
       warnings.push(
         `"${expression}" is due if its day or its weekday matches, while some schedulers require both; put "+" ` +
-          'before the weekday for that',
+          'before the weekday to require both',
       );
     return warnings;
   }

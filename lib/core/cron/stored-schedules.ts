@@ -140,7 +140,9 @@ export interface StoredSchedule extends DeclaredSchedule {
 export function parseSchedules(data: Buffer): StoredSchedule[] {
   const { version: found, schedules } = { ...(JSON.parse(data.toString('utf8')) as Record<string, unknown>) };
   if (typeof found === 'number' && found > version)
-    throw new Error(`the stored schedules are of a newer release (version ${found}, this one reads ${version})`);
+    throw new Error(
+      `the stored schedules were written by a newer release (version ${found}, this one reads ${version})`,
+    );
   if (found === version && Array.isArray(schedules) && schedules.every(isStoredSchedule)) return schedules;
   throw new Error('the last event is not a list of schedules; nothing else may use that subject');
 }

@@ -209,7 +209,7 @@ export class StanClosedError extends StanError {
   ) {
     const { mayBeStored = false, ...errorOptions } = options;
     super(
-      `cannot ${action}: closed by this process before it finished; await it before close(), or create a new client`,
+      `cannot ${action}: closed by this process before the call finished; await the call before close(), or create a new client`,
       errorOptions,
     );
     this.mayBeStored = mayBeStored;
@@ -286,7 +286,7 @@ export class SubscribeFailedError extends StanError {
     readonly reason: string,
     {
       retryable = false,
-      advice = retryable ? 'it is tried again' : subscribeAdvice,
+      advice = retryable ? 'retrying' : subscribeAdvice,
       about = `the server refused the subscription to "${subject}"`,
       ...options
     }: SubscribeFailedDetails = {},

@@ -252,7 +252,7 @@ export class NewerEventVersionError extends StanError {
     const event = sequence === undefined ? 'an event' : `event ${sequence}`;
     super(
       `${event} of "${subject}" has version ${received}, but the newest known here is ${newest}; ` +
-        `it is left for an instance that knows it: deploy listeners before publishers`,
+        `it stays unacked until a newer instance handles it: deploy listeners before publishers`,
       options,
     );
   }

@@ -242,7 +242,7 @@ export class UnusedStreamOptionsError extends StanError {
     const remedy = advice ?? `change it with "nats stream edit ${stream}", or leave the option out`;
     const instead = existing === undefined ? '' : `, which has { ${listed(existing)} }`;
     super(
-      `the stream "${stream}" exists already, so { ${listed(options)} } of jetstream() has no effect on it${instead}; ${remedy}`,
+      `the stream "${stream}" already exists, so { ${listed(options)} } of jetstream() has no effect on it${instead}; ${remedy}`,
       details,
     );
   }

@@ -81,7 +81,7 @@ export class PublishRefusedError extends StanError {
 }
 
 function getAdvice(retryable: boolean): string {
-  return retryable ? 'it is tried again' : "check the server's limits and its log";
+  return retryable ? 'retrying' : "check the server's limits and its log";
 }
 
 /**

@@ -169,7 +169,7 @@ export class NoReplicaSetError extends StanError {
       found === 'standalone'
         ? 'MongoDB runs as a standalone server, which has no transactions. Start it with --replSet rs0'
         : 'MongoDB was started with --replSet, but has no transactions until the replica set is initiated. Open mongosh';
-    super(`${problem} and run rs.initiate() once; the data stays`, options);
+    super(`${problem} and run rs.initiate() once; existing data is kept`, options);
   }
 }
 

@@ -134,7 +134,7 @@ async function requestPoint(limiter: StanRateLimiter, name: string, jitter: numb
     });
     // rate-limiter-flexible reports -1 for a window that never ends.
     if (waits.includes(-1))
-      throw new Error('its used-up quota never expires, so set its duration, on Redis to at least 1 second', {
+      throw new Error('its quota is used up and never resets; set its duration (at least 1 second on Redis)', {
         cause: rejection,
       });
     const ms = Math.min(Math.max(...waits, minWaitMs), maxWaitMs);

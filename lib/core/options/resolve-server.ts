@@ -184,7 +184,7 @@ function copyClientOptions(
     throw new InvalidOptionError(option, 'nothing, since this package sets it', copy[name], {
       owner: location.owner,
       nearest,
-      conflict: 'is set by nestjs-stan and cannot be overridden',
+      conflict: 'must be left out, since nestjs-stan sets it',
     });
   }
   return Object.freeze(copy);

@@ -114,7 +114,7 @@ export class ContractRules {
     if (!isRecord(data) || !Object.hasOwn(data, this.versionField)) return 1;
     const version = data[this.versionField];
     if (!Number.isSafeInteger(version) || (version as number) < 1) {
-      const message = 'expected the number of a version, a whole number from 1 on';
+      const message = 'expected a version number (a whole number, 1 or more)';
       throw new InvalidPayloadError({
         ...received,
         direction: 'receive',
@@ -136,10 +136,10 @@ export class ContractRules {
     if (isRecord(data) && this.versionField in data)
       return {
         path: this.versionField,
-        message: 'is where the contract keeps the version: leave it out, or set versionField',
+        message: 'is reserved for the version of the event: leave it out, or set versionField',
       };
     return version > 1 && !isRecord(data)
-      ? { path: '', message: 'expected an object: events with versions need one' }
+      ? { path: '', message: 'expected an object, since the event has versions' }
       : undefined;
   }
 

@@ -179,7 +179,7 @@ function checkedText(subject: string, name: 'id' | 'key', value: unknown): strin
   if (name === 'id' && typeof value === 'string' && !value.isWellFormed())
     throw new InvalidHeadersError(subject, `expected well-formed Unicode as "id", got ${describeValue(value)}`);
   if (typeof value === 'string' && value !== '') return value;
-  throw new InvalidHeadersError(subject, `expected a string as "${name}", not empty, got ${describeValue(value)}`);
+  throw new InvalidHeadersError(subject, `expected a non-empty string as "${name}", got ${describeValue(value)}`);
 }
 
 /** Tracing headers, in the order in which they are dropped. */

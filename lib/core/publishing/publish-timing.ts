@@ -23,8 +23,8 @@ export function parseTiming(options: StanEmitOptions, isStan: boolean): PublishS
   const owner = 'emitAsync()';
   if (isStan && (delayMs !== undefined || at !== undefined)) {
     const conflict =
-      'is not supported on NATS Streaming; ' +
-      `add the event to StanOutbox, or use nats-server 2.14 or later with ${jetStreamChoice}`;
+      `is not supported on NATS Streaming; use ${jetStreamChoice} with nats-server 2.14 or later, ` +
+      'add the event to StanOutbox, or have the handler throw RetryLaterException until the event is due';
     throw new InvalidOptionError(at === undefined ? 'delayMs' : 'at', 'nothing on NATS Streaming', at ?? delayMs, {
       owner,
       conflict,

@@ -89,7 +89,7 @@ export function toWarning(
     Object.fromEntries(differences.map((difference) => [difference.option, difference[value]]));
   const flags = differences.map(({ flag }) => flag);
   const deletes = differences.some(({ isRaise }) => !isRaise)
-    ? ', which deletes at once what is over a lower limit'
+    ? ', which immediately deletes the events that exceed a lowered limit'
     : '';
   const why = reason === undefined ? '' : `it could not be changed: ${reason}; `;
   const update = existing === 'keep' && deletes === '' ? "set existing: 'update', or " : '';

@@ -330,7 +330,8 @@ export class JetStreamApi {
       await this.request(`CONSUMER.PAUSE.${stream}.${consumer}`, operation);
     } catch (cause) {
       if (!(cause instanceof JetStreamApiError && cause.isTimeout)) throw cause;
-      const advice = 'only nats-server 2.11 and later can pause a consumer; else give the service the option control';
+      const advice =
+        'only nats-server 2.11 and later can pause a consumer; on an older server, give the service the option control';
       throw new JetStreamApiError(`${cause.message}; ${advice}`, cause.status, 0, { cause });
     }
   }

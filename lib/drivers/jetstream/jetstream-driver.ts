@@ -188,7 +188,7 @@ export class JetStreamDriver implements Driver {
   }
 
   describe(): BrokerDescription {
-    return { broker: jetStreamBroker.broker, afterTransportLost: 'streams and consumers stay as they are meanwhile' };
+    return { broker: jetStreamBroker.broker, afterTransportLost: 'the server keeps its streams and consumers' };
   }
 
   problems(): readonly Problem[] {

@@ -360,7 +360,7 @@ export class JetStreamStreams {
     if (holds(updated, subject)) return updated;
     if (hasForeignSources(updated)) return { name, isClosed: true, isCopy: true };
     const other =
-      name === this.options.streamName(subject) ? 'name another stream by streamName' : 'declare another one';
+      name === this.options.streamName(subject) ? 'choose another stream with streamName' : 'declare another one';
     throw new JetStreamApiError(`the stream "${name}" does not have the subject "${subject}"`, noStreamStatus, 0, {
       advice: `add it there, or ${other} in jetstream()`,
     });
@@ -388,7 +388,7 @@ export class JetStreamStreams {
     const { name } = config;
     if (this.options.streams === 'require') {
       throw configurationError(
-        `the stream "${name}" ignores ttlMs, and streams: 'require' changes none`,
+        `the stream "${name}" ignores ttlMs, and streams: 'require' does not allow changing it`,
         'set its allow_msg_ttl',
       );
     }

@@ -209,7 +209,7 @@ export class JetStreamWaitingStream implements WaitingStream {
     const add = `add ${JSON.stringify(config)}`;
     if (streams === 'require') throw configurationError("streams: 'require' creates no stream for it", add);
     if (this.isOptional && (await takesLastRoom(this.api, config, settings.maxBytes))) {
-      const reason = "it would take the account's last room for a stream, which a published subject may need";
+      const reason = 'the account has room for only one more stream, which a published subject may need';
       throw configurationError(reason, `raise the account's limits, or ${add}`);
     }
     return this.own.create(config);

@@ -81,7 +81,7 @@ export const ownStreams: Readonly<Record<StreamPurpose, OwnStream>> = {
     required: { allow_msg_ttl: true, allow_msg_schedules: true, max_age: 0 },
     options: ['replicas', 'maxBytes'],
     loss: 'delayed events are neither accepted nor delivered',
-    expiry: 'a server restart deletes every delayed event that was emitted longer ago',
+    expiry: 'a server restart deletes every delayed event that is older than that',
     rejects: 'new delayed events',
   },
 };

@@ -16,7 +16,7 @@ export interface KnownError {
 
 const newCredentials = 'give the client credentials that are still valid';
 const otherPort = "use the server's port for clients";
-const report = 'report it: the client sent what the server cannot read';
+const report = 'report this as a bug: the server cannot parse what the client sent';
 
 /**
  * The `-ERR` texts of a NATS server, for the clients of both brokers. The server closes the connection after each of them,
@@ -28,7 +28,7 @@ export const natsErrors: readonly KnownError[] = [
   {
     text: 'Authentication Timeout',
     kind: 'transient',
-    advice: 'this process took longer to log in than the server waits; keep its thread free while it starts',
+    advice: 'the login timed out; do not block the event loop while the process starts',
   },
   { text: 'User Authentication Expired', kind: 'setup', advice: newCredentials },
   { text: 'User Authentication Revoked', kind: 'setup', advice: newCredentials },
@@ -40,7 +40,7 @@ export const natsErrors: readonly KnownError[] = [
     kind: 'transient',
     advice: 'raise the connection limit of the account',
   },
-  { text: 'Connection throttling is active', kind: 'transient', advice: 'the server takes new connections slowly' },
+  { text: 'Connection throttling is active', kind: 'transient', advice: 'the server is throttling new connections' },
   { text: 'Stale Connection', kind: 'transient', advice: "this process did not respond to the server's pings" },
   {
     text: 'Secure Connection - TLS Required',
@@ -84,7 +84,7 @@ const clientErrors: readonly KnownError[] = [
   {
     text: 'the credentials file',
     kind: 'final',
-    advice: 'set connection.userCreds to the file of a user that nsc has made',
+    advice: 'set connection.userCreds to a .creds file created by nsc',
   },
   { text: 'server requires a client certificate', kind: 'final', advice: 'set cert and key in connection.tls' },
 ];

@@ -71,7 +71,7 @@ function readCredentials(path: string): Credentials {
   const [jwt] = /(?<![\w.-])eyJ[\w-]+\.[\w-]+\.[\w-]+/.exec(text) ?? [];
   const [seed] = /(?<![\w.-])SU[A-Z2-7]{56}(?![\w.-])/.exec(text) ?? [];
   if (jwt === undefined) throw new Error(`${name} ${explainMissingJwt(text)}`);
-  if (seed === undefined) throw new Error(`${name} has no seed of a user, which begins with SU`);
+  if (seed === undefined) throw new Error(`${name} has no user seed (a key that begins with SU)`);
   try {
     return { jwt, key: fromSeed(Buffer.from(seed)) };
   } catch (cause) {
@@ -82,5 +82,5 @@ function readCredentials(path: string): Credentials {
 function explainMissingJwt(text: string): string {
   if (text.trim() === '') return 'is empty';
   const isText = !text.includes('\0') && !text.includes('\uFFFD');
-  return isText ? 'has no JWT of a user' : 'is not text in UTF-8, or in UTF-16 with a byte order mark';
+  return isText ? 'has no user JWT' : 'is not text in UTF-8, or in UTF-16 with a byte order mark';
 }

@@ -106,7 +106,7 @@ export class StanDriver implements Driver {
   }
 
   describe(): BrokerDescription {
-    return { broker: stanBroker.broker, afterTransportLost: 'the session may survive it' };
+    return { broker: stanBroker.broker, afterTransportLost: 'reconnecting to resume the session' };
   }
 
   problems(): readonly Problem[] {
@@ -350,7 +350,7 @@ export class StanDriver implements Driver {
     const isForAcks = action === 'subscribe' && subject.endsWith('.>');
     const timeoutEffect = isForAcks ? 'publishes time out' : 'the request times out';
     const effect = subject === '_INBOX.>' ? 'handled events are redelivered' : timeoutEffect;
-    const reason = `this user must not ${action} to it, so ${effect}`;
+    const reason = `this user may not ${action} to it, so ${effect}`;
     const advice = `add "${subject}" to its permissions to ${action}`;
     const error = new SubscribeFailedError(subject, reason, { advice, about: `permission for "${subject}"` });
     this.reconnector.report(`permission ${subject}`, { kind: 'permission' }, error, permissionProblemMs);

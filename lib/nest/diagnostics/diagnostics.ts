@@ -102,7 +102,7 @@ export class Diagnostics {
 
   onLateGlobal(method: string): void {
     this.warnOnce(
-      `${method}() came too late: it does not apply to events; call it before startService(), or before ` +
+      `${method}() was called too late, so it does not apply to events; call it before startService(), or before ` +
         'connectMicroservice()',
     );
   }

@@ -19,7 +19,7 @@ export function checkHandlerOptions(
   for (const option of ['queueGroup', 'durableName'] as const)
     if (parseSwitch(options[option] ?? '') === false)
       warn(
-        `${name} has the string "${options[option] ?? ''}" as its ${option}, which is a name like any other; to switch it off, ` +
+        `${name} has the string "${options[option] ?? ''}" as its ${option}, which is treated as a name; to switch it off, ` +
           "pass the boolean: value === 'false' ? false : value",
       );
   if (options.durableName === undefined && options.startAt === 'first' && !hasOwnStartAt)

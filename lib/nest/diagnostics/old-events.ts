@@ -31,9 +31,9 @@ export async function findOldEvents(
   if (last === sequence) return undefined;
   const { isShared, events = last - sequence + 1 } = (await driver.channels?.channel(subject, () => undefined)) ?? {};
   // A stream's count includes all of its subjects.
-  const stored = isShared === true ? 'the oldest is' : `${events} are stored, the oldest`;
+  const stored = isShared === true ? 'the oldest event is' : `${events} events are stored, the oldest`;
   const from = new Date(timestampNs / nsPerMs).toISOString();
-  const text = `"${service}" handles "${subject}" from its first event on: ${stored} from ${from}`;
+  const text = `"${service}" handles "${subject}" from the beginning: ${stored} from ${from}`;
   if (!isNewService) return text;
   return `${text}. If the service had another name before, stop it, and set the old queueGroup and durableName in subscription`;
 }

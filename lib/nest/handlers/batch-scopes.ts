@@ -54,7 +54,7 @@ export class BatchScopes {
     const { name, subject, service, hasStableService, options } = handler;
     if (!hasStableService) {
       const conflict =
-        'needs a name for its records that stays the same across restarts; ' +
+        `would keep its records under "${service}", which changes at each start; ` +
         'set inbox.consumer, a queueGroup, a durableName or a fixed clientId';
       throw new InvalidOptionError('inbox', 'inbox.consumer or a fixed name', service, {
         owner: `the StanBatch in ${name}`,

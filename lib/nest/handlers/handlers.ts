@@ -315,7 +315,7 @@ function assertStableService({ name, service, hasStableService, options }: Subsc
   if (hasStableService || options.inbox?.consumer !== undefined) return;
   const option = options.version === undefined ? 'inbox' : 'version';
   const conflict =
-    'needs a name for its records that stays the same across restarts; ' +
+    `would keep its records under "${service}", which changes at each start; ` +
     'set a queueGroup, a durableName or a fixed clientId';
   throw new InvalidOptionError(option, 'a queueGroup, a durableName or a fixed clientId', service, {
     owner: name,

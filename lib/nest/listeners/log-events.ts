@@ -64,7 +64,7 @@ function connectionLine(event: DriverEvent, broker: BrokerDescription | undefine
       return { level: 'warn', text: event.error.message, fields: { code: event.error.code } };
     case 'sessionRestored': {
       const text =
-        `session restored after ${event.downMs} ms, ${event.attempts} attempts` +
+        `session restored after ${event.downMs} ms and ${formatCount(event.attempts, 'attempt')}` +
         (event.serverChanged ? '; the server may have restarted' : '');
       return { level: 'log', text, fields: { downMs: event.downMs, attempt: event.attempts } };
     }
@@ -130,7 +130,7 @@ function nearAckWait({ tookMs, ackWaitMs, cause }: AckWaitNearEvent): string {
     return `had no contact with the server for ${time}: check the connection, and whether the event loop was blocked`;
   const advice =
     cause === 'fixedAckWait'
-      ? 'raise ackWaitMs if its events queue, pass context.signal to its calls'
+      ? 'raise ackWaitMs if events wait in the queue, pass context.signal to slow calls'
       : 'set timeoutMs for a long job';
   return `took ${time}: ${advice}, or make the handler faster`;
 }
@@ -178,18 +178,18 @@ const guardAdvice =
   "; a guard rejected it: global guards also run for events, so an HTTP guard must return true if context.getType() is not 'http'";
 
 const afterText: Readonly<Record<HandlerErrorEvent['next'], string>> = {
-  retry: 'tried again here',
+  retry: 'retrying in this process',
   redelivery: 'left for redelivery',
-  deadLetter: 'goes to the dead-letter subject',
+  deadLetter: 'sending it to the dead-letter subject',
   givenUp: 'not retried by this process; it stays pending on the server',
-  parked: 'stays parked and is tried again',
-  lost: 'already acked, so it is not delivered again',
+  parked: 'it stays parked and will be retried',
+  lost: 'it was already acked, so it will not be redelivered',
 };
 
 function failureText({ deliveries, tries, next, retryInMs, maxDeliveries }: HandlerErrorEvent): string {
   const limit = maxDeliveries === undefined ? '' : ` of ${maxDeliveries}`;
-  const after = retryInMs === undefined ? afterText[next] : `next in ${formatDelay(retryInMs)}`;
-  return `failed (delivery ${deliveries}${limit}, try ${tries}; ${after})`;
+  const after = retryInMs === undefined ? afterText[next] : `retrying in ${formatDelay(retryInMs)}`;
+  return `failed (delivery ${deliveries}${limit}, try ${tries}); ${after}`;
 }
 
 /** `90_000` -> `1m30s`, as NATS writes durations. */
@@ -236,7 +236,10 @@ export function logParkingEvent(logger: LoggerService, event: CountingEvent): vo
   }
   const { handler, sequence, subject, stream, key, version } = event;
   const what = `event ${sequence} of "${subject}" (version ${version} of ${stream} ${JSON.stringify(key)})`;
-  const outcome = event.type === 'parked' ? 'came early and is parked' : `left the parked events: ${event.outcome}`;
+  const outcome =
+    event.type === 'parked'
+      ? 'is parked until the previous version is applied'
+      : `is no longer parked: ${event.outcome}`;
   logger.debug?.(`${handler}: ${what} ${outcome}`);
 }
 

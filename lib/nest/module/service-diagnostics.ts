@@ -114,7 +114,7 @@ export class ServiceDiagnostics {
     const names = findHandlers(modules, server.transportId, answerRequests);
     if (names.length === 0 || registration.isAttached() || publishOnly || this.isDelegated) return;
     const missed = answerRequests ? 'events or requests' : 'events';
-    const cause = `${names.join(', ')} get no ${missed}`;
+    const cause = `${names.join(', ')} will get no ${missed}`;
     const problem: Problem = { kind: 'setup', cause, remedy: 'start the app with startService(app, port)' };
     registration.setNotStarted(problem);
     this.log.error(describeProblem(problem));

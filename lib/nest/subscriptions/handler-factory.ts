@@ -233,9 +233,7 @@ export class HandlerFactory {
       storeDeadLetter: (subject: string, deadLetter: DeadLetter) => this.storeDeadLetter(subject, deadLetter),
       findWaitingStream: (service: string) => this.waiting.find(service),
     };
-    return new Gates(setup, handlers, (error) =>
-      events.log.error('polling the event store failed; it is retried', error),
-    );
+    return new Gates(setup, handlers, (error) => events.log.error('polling the event store failed; retrying', error));
   }
 
   private openBatchInbox(handler: SubscribableHandler, known: StanEventStore | undefined): BatchInbox {

@@ -85,7 +85,7 @@ export class ThrottleMonitor {
       sequence: this.last.sequence,
       cause: `it ${state}${isRenewed ? ', after a renewal without any success' : ''}`,
       lastError: this.last.error,
-      remedy: "check the partner's quota; then end the throttle",
+      remedy: 'check the quota of the API that it calls; then end the throttle',
       command,
     };
   }

@@ -102,7 +102,7 @@ contract(
       });
       await t.broker.restart({ state: 'kept' });
       const line = await eventually(() => logger.lines.find(({ text }) => text.includes('lost')) ?? false);
-      expect(line.text).toContain('connection to the server lost; streams and consumers stay as they are meanwhile');
+      expect(line.text).toContain('connection to the server lost; the server keeps its streams and consumers');
       expect(logger.lines.map(({ text }) => text.replace('ServerStan', '')).join('\n')).not.toMatch(/STAN|session/);
     });
 

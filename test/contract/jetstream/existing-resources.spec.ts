@@ -136,7 +136,7 @@ contract(
         await client.emitAsync(`${root}.new`, 1);
         expect(await now()).toMatchObject({ subjects: [`${root}.>`], max_age: 60 * secondNs, max_msgs: -1 });
         expect(warnings).toHaveLength(1);
-        expect(warnings[0]).toMatch(/--max-msgs=10", which deletes at once what is over a lower limit/);
+        expect(warnings[0]).toMatch(/--max-msgs=10", which immediately deletes the events that exceed a lowered limit/);
         expect(warnings[0]).not.toContain('maxAgeMs');
       });
 
@@ -164,7 +164,9 @@ contract(
     });
 
     it("cannot be changed by options that are combined with streams: 'require'", () => {
-      expect(() => jetstream({ streams: 'require', existing: 'update' })).toThrow(/"existing".*'keep' with streams/);
+      expect(() => jetstream({ streams: 'require', existing: 'update' })).toThrow(
+        /"existing".*cannot be 'update' with streams/,
+      );
     });
 
     describe("a consumer with consumers: 'require'", () => {
@@ -206,7 +208,7 @@ contract(
           () => '',
           (error: unknown) => (error as Error).message,
         );
-        const config = /consumers: 'require' does not create one; add (\{.*\}), or name another/.exec(refused)?.[1];
+        const config = /consumers: 'require' does not create one; add (\{.*\}), or choose another/.exec(refused)?.[1];
         await consumers.add(subject, JSON.parse(config!));
         await start();
         await emitAll(await t.client(), subject, upTo(2));

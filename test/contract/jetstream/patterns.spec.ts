@@ -166,7 +166,7 @@ contract(
       expect(resume.exitCode, resume.err).toBe(0);
       await eventually(() => expect(seen).toEqual([1]));
       const part = await runCommand(t.broker, 'pause', `${root}.de.created`, ...flags.slice(1));
-      await expect(server.pause({ subject: `${root}.de.created` })).rejects.toThrow(`"${pattern}", the pattern of`);
+      await expect(server.pause({ subject: `${root}.de.created` })).rejects.toThrow(`pause "${pattern}" as a whole`);
       expect([part.exitCode, part.err]).toEqual([2, expect.stringContaining(`by the pattern "${pattern}"`)]);
       expect(JSON.parse(await isPaused())).toEqual([]);
     });
@@ -238,7 +238,7 @@ contract(
         await client.emitAsync(`${root}.${subject}`, 1);
       const controllers = [listenerFor(`${root}.*.created`, {}, () => undefined)];
       const { log } = await startServiceApp(t.broker, { options: { service: fresh('mail'), driver }, controllers });
-      const expected = /from its first event on: the oldest is from 2/;
+      const expected = /from the beginning: the oldest event is from 2/;
       await eventually(() => log.some(({ level, text }) => level === 'log' && expected.test(text)));
     });
 

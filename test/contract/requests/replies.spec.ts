@@ -293,7 +293,9 @@ contract(
           controllers: [createResponder(fresh('price'), () => 5)],
           start: (app) => app.listen(0, '127.0.0.1'),
         });
-        await eventually(() => expect(idle.problems().join()).toContain('Responder.respond get no events or requests'));
+        await eventually(() =>
+          expect(idle.problems().join()).toContain('Responder.respond will get no events or requests'),
+        );
       });
 
       it('replies while the start of its event handlers is slow', async () => {

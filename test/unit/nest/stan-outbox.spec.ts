@@ -174,7 +174,7 @@ describe('StanOutbox', () => {
   it('does nothing without the option, and names it in add()', async () => {
     const store = vi.fn();
     const { outbox } = await start({ outbox: undefined, store });
-    await expect(outbox.add({}, 'orders', 1)).rejects.toThrow('option "outbox" of StanModule.forRoot(): expected true');
+    await expect(outbox.add({}, 'orders', 1)).rejects.toThrow('option "outbox" of StanModule.forRoot() is off');
     expect(store).not.toHaveBeenCalled();
   });
 

@@ -122,7 +122,7 @@ describe('a contract that a factory returns', () => {
   it('is rejected if another one is set next to the factory', async () => {
     const useFactory = () => ({ service: 'orders', contract });
     await expect(compile(StanModule.forRootAsync({ contract: contract.pick('placed'), useFactory }))).rejects.toThrow(
-      'expected one contract',
+      'is set both next to useFactory',
     );
   });
 });

@@ -20,9 +20,9 @@ const setup = (advice: string): ApiErrorClass => ({ kind: 'setup', advice });
 
 const moreResources = 'give JetStream more memory or storage, or remove streams';
 const accountLimits = "raise the account's limits for JetStream";
-const streamLimits = 'set maxBytes, maxMessages or replicas of jetstream({ stream }) as the account asks for';
-const workQueue = 'read the work queue by one queue group, or use a stream with retention "limits"';
-const noSources = 'give the subject another stream: one with allow_msg_schedules can have no sources';
+const streamLimits = 'set maxBytes, maxMessages or replicas of jetstream({ stream }) as the account requires';
+const workQueue = 'read the work queue with only one queue group, or use a stream with retention "limits"';
+const noSources = 'give the subject another stream: a stream with allow_msg_schedules cannot have sources';
 const upgrade = 'upgrade the server that has the stream';
 
 /**

@@ -251,7 +251,7 @@ export class DelayedEvents {
       // It must not fail a publish, and is tried again at the next check.
       if (error instanceof JetStreamApiError && error.isTimeout) return source;
       const { name } = later.config;
-      const reason = `delivered ones pile up in "${name}": ${errorText(error)}`;
+      const reason = `events that were already delivered pile up in "${name}": ${errorText(error)}`;
       this.warnOnce(source.pattern, configurationError(reason, `allow reading and purging "${name}"`));
     }
     return source;

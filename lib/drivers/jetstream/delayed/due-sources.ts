@@ -127,7 +127,7 @@ export class DueSources {
       consumer = await unlessMissing(this.api.consumerInfo(later.config.name, name));
     } catch (error) {
       if (!isForbidden(error)) throw error;
-      const reason = 'this process cannot check that they arrive, nor delete those that have';
+      const reason = 'this process cannot verify their delivery or delete the delivered events';
       return { warning: configurationError(reason, (error as Error).message) };
     }
     if (consumer !== undefined) {

@@ -87,7 +87,8 @@ export class PendingSchedules {
     } catch (error) {
       if (!isForbidden(error)) throw error;
       this.mayRead = false;
-      const reason = 'replacing or cancelling one just as it falls due can lose the replacement or deliver it anyway';
+      const reason =
+        'replacing or cancelling an event just as it falls due can lose the replacement or deliver it anyway';
       this.onForbidden(configurationError(reason, (error as Error).message));
       return 'forbidden';
     }

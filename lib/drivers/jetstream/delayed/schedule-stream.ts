@@ -62,7 +62,7 @@ async function create(api: JetStreamApi, config: StreamConfig): Promise<StreamIn
     if (isScheduleStream(existing.config)) return existing;
     throw configurationError(
       `the stream "${config.name}" exists, but is not the one for delayed events`,
-      `create a stream of another name for them: ${JSON.stringify({ ...config, name: 'delayed' })}`,
+      `create their stream under another name: ${JSON.stringify({ ...config, name: 'delayed' })}`,
     );
   }
   // An older server behind this one ignores settings that it does not know.

@@ -41,7 +41,7 @@ function wrongSettings(config: ConsumerConfig, { subjects = [] }: StreamConfig, 
   if (filters.length !== 1 || filters[0] !== subject)
     wrong.push([
       `the filter "${filters.join('", "')}"`,
-      'it has other events',
+      'it does not match the subject of the handler',
       `set its filter_subject to "${subject}"`,
     ]);
   return wrong;

@@ -359,7 +359,7 @@ export class FollowedStream {
       return this.findBetween(current);
     }
     const reason = `its subject was moved from the stream "${left.stream}" to "${current}"`;
-    const advice = 'the events that are left in the old one are handled first';
+    const advice = 'the events that are left in the old stream are handled first';
     this.host.onWarning(subscriptionProblem(this.request.subject, reason, advice));
     return { stream, consumer };
   }
@@ -456,7 +456,7 @@ export class FollowedStream {
       this.clearProblem();
       return;
     }
-    const reason = `the stream "${stream.config.name}" has lost its subject, and new events wait until its unacked ones have ended`;
+    const reason = `the stream "${stream.config.name}" has lost its subject, and new events wait until its unacked events are handled`;
     const advice = 'see them with "nestjs-stan retries list", and retry or dead-letter them';
     this.reportProblem(reason, advice);
   }

@@ -122,7 +122,7 @@ function toMissingConsumerError(
   const wanted = JSON.stringify({ ...config, metadata: ownMetadata });
   return configurationError(
     `the stream "${stream.name}" has no consumer "${consumer}", and consumers: 'require' does not create one`,
-    `add ${wanted}, or name another one by jetstream({ consumerName })`,
+    `add ${wanted}, or choose another consumer with jetstream({ consumerName })`,
   );
 }
 

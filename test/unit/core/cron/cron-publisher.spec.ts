@@ -331,7 +331,7 @@ describe('CronPublisher', () => {
     service.beforeReadReply = () => never;
     await service.clock.advance(2.5 * minuteMs);
     expect(problems.list().map(describeProblem)).toEqual([
-      expect.stringMatching(/"jobs" is not published.*did not respond/),
+      expect.stringMatching(/"jobs" cannot be published.*did not respond/),
     ]);
     service.beforeReadReply = () => Promise.resolve();
     await service.clock.advance(12_000);

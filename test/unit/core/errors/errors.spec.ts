@@ -109,7 +109,7 @@ const table: Partial<Record<base.StanErrorCode, Row>> = {
   STAN_UNUSED_STREAM_OPTIONS: {
     error: new errors.UnusedStreamOptionsError('SHOP', { maxAgeMs: 60_000 }, { cause }),
     retryable: false,
-    says: ['"SHOP" exists already', 'maxAgeMs: 60000', 'no effect', 'nats stream edit SHOP'],
+    says: ['"SHOP" already exists', 'maxAgeMs: 60000', 'no effect', 'nats stream edit SHOP'],
   },
   STAN_INVALID_OPTION: {
     error: new errors.InvalidOptionError('ackWaitMS', 'a known option', 5, {
@@ -245,7 +245,7 @@ const table: Partial<Record<base.StanErrorCode, Row>> = {
   STAN_CLOSED: {
     error: new errors.StanClosedError('publish', { cause }),
     retryable: false,
-    says: ['cannot publish', 'closed by this process', 'await it before close()'],
+    says: ['cannot publish', 'closed by this process', 'await the call before close()'],
   },
   STAN_SUBSCRIBE_FAILED: {
     error: new errors.SubscribeFailedError('ticket:created', 'too many channels', { cause }),

@@ -354,7 +354,7 @@ it('a stall names the event store while an event waits for a lock, and the handl
   const causes = () => orders.pipeline.stalls.findStalls(Infinity).map(({ cause }) => cause);
   orders.deliver('locked', 0, 0);
   await orders.clock.advance(3_000);
-  expect(causes()).toEqual([expect.stringMatching(/^event 1 is waiting for the event store: .* a lock/)]);
+  expect(causes()).toEqual([expect.stringMatching(/^event 1 is waiting for the event store, .* is locked/)]);
   lock.open();
   await eventually(() => expect(causes()).toEqual(['event 1 has not returned from the handler']));
   isReady.open();

@@ -162,7 +162,7 @@ describe('a handler with rateLimit', () => {
     ['rejects', () => Promise.reject(new Error('connection refused')), 'connection refused'],
     ['throws', () => JSON.parse('') as never, 'JSON'],
     // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- as rate-limiter-flexible does
-    ['has a window that never ends', () => Promise.reject({ msBeforeNext: -1 }), 'never expires'],
+    ['has a window that never ends', () => Promise.reject({ msBeforeNext: -1 }), 'never resets'],
     ['does not respond', () => new Promise(() => undefined), 'no response within 5000 ms'],
   ])('keeps events waiting and reports a problem while the limiter %s', async (_title, fault, reason) => {
     const { handler, limiter, problems, warnings, started } = createLimitedHandler();

@@ -36,14 +36,14 @@ describe('the option backoffMs', () => {
   });
 
   it.each([
-    [{ maxDeliveries: 5 }, /"maxDeliveries".*next to backoffMs/],
-    [{ sparesOutages: true }, /"sparesOutages".*next to backoffMs/],
-    [{ lane: () => 'key' }, /"backoffMs".*with lane.*use version/],
-    [{ singleActive: true, concurrency: 1 }, /"backoffMs".*with singleActive.*use version/],
+    [{ maxDeliveries: 5 }, /"maxDeliveries" cannot be combined with backoffMs/],
+    [{ sparesOutages: true }, /"sparesOutages" cannot be combined with backoffMs/],
+    [{ lane: () => 'key' }, /"backoffMs".*with lane.*the option version/],
+    [{ singleActive: true, concurrency: 1 }, /"backoffMs".*with singleActive.*the option version/],
     [{ maxInFlight: 1 }, /"backoffMs".*with maxInFlight: 1/],
     [{ ackMode: 'onDelivery' }, /"backoffMs".*onDelivery/],
-    [{ durableName: false }, /"backoffMs".*without a durable queue group/],
-    [{ queueGroup: false }, /"backoffMs".*without a durable queue group/],
+    [{ durableName: false }, /"backoffMs".*needs a durable queue group/],
+    [{ queueGroup: false }, /"backoffMs".*needs a durable queue group/],
   ] as const)('is rejected with %j', (options, message) => {
     expect(() => resolveSubscriptionOptions({ backoffMs, ...options }, queue)).toThrow(message);
   });

@@ -31,7 +31,7 @@ describe('the options perKey and rateLimit', () => {
     [{ perKey: { key, concurrency: 0 } }, '"perKey.concurrency"'],
     [{ perKey: { key, perSecond: NaN } }, '"perKey.perSecond"'],
     [{ perKey: { key }, lane: key }, /"perKey".*with lane/],
-    [{ perKey: { key }, durableName: false }, /"perKey".*without a durable queue group/],
+    [{ perKey: { key }, durableName: false }, /"perKey".*needs a durable queue group/],
   ])('reject %j', (options, message) => {
     expect(() => resolveSubscriptionOptions(options as never, queue)).toThrow(message);
   });

@@ -159,7 +159,6 @@ describe('an invalid subscription option is rejected with its name and owner', (
     ['maxInFlight', 1.5],
     ['maxInFlight', 2 ** 31],
     ['concurrency', 0],
-    ['concurrency', 65],
     ['retry', true],
     ['retry', 3],
     ['maxDeliveries', 0],
@@ -173,11 +172,22 @@ describe('an invalid subscription option is rejected with its name and owner', (
     ['lane', null],
     ['version', true],
     ['inbox', 'header'],
-    ['onUndecodable', 'deadLetter'],
   ])('%s: %o', (option, value) => {
     const error = refusal({ [option]: value });
     expect(error).toMatchObject({ option, owner: 'Tickets.created' });
     expect(error.message).toContain(`option "${option}" of Tickets.created: expected `);
+  });
+
+  it.each([
+    ['concurrency', 65, 'at most maxInFlight (64)', 'lower concurrency, or raise maxInFlight'],
+    ['onUndecodable', 'deadLetter', '"leave" or "ack"', 'use "leave" or "ack"'],
+  ])('%s: %o conflicts with a default, so the message ends with the remedy', (option, value, expected, remedy) => {
+    const error = refusal({ [option]: value });
+    const received = JSON.stringify(value);
+    expect(error).toMatchObject({ option, expected, received, owner: 'Tickets.created' });
+    expect(error.message).toMatch(
+      new RegExp(`^option "${option}" of Tickets.created is ${received}, but .*${remedy}$`),
+    );
   });
 
   it.each<[string, unknown]>([
@@ -291,7 +301,7 @@ describe('assertSubscribable', () => {
       assertSubscribable({ subject, subscription: resolve({ durableName: 'd' }), connection: random, where });
     };
     expect(check).toThrow(InvalidOptionError);
-    expect(check).toThrow(/option "clientId" of Tickets.created.*durableName "d"/);
+    expect(check).toThrow(/option "clientId" of Tickets.created.*durable "d"/);
   });
 
   it('rejects an invalid subject', () => {
@@ -304,7 +314,7 @@ describe('assertSubscribable', () => {
     const subscription = resolve({ ...durableQueue('orders'), singleActive: true, concurrency: 1 });
     expect(() => {
       assertSubscribable({ subject, subscription, connection: fixed, where });
-    }).toThrow(/"singleActive" of.*use version there/);
+    }).toThrow(/"singleActive" of.*not supported on NATS Streaming.*the option version/);
   });
 
   it('rejects a dead-letter subject that the handler itself subscribes to', () => {

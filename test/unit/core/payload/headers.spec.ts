@@ -86,8 +86,8 @@ describe('headers passed by a publisher', () => {
   it('take id and key from separate options', () => {
     expect(() => buildHeaders({ headers: { id: '1' } })).toThrow(/use the option of that name/);
     expect(() => buildHeaders({ headers: { key: '1' } })).toThrow(InvalidHeadersError);
-    for (const id of ['', 7, null]) expect(() => buildHeaders({ id })).toThrow(/expected a string as "id", not empty/);
+    for (const id of ['', 7, null]) expect(() => buildHeaders({ id })).toThrow(/expected a non-empty string as "id"/);
     expect(() => buildHeaders({ id: 'a\ud800' })).toThrow(/expected well-formed Unicode as "id"/);
-    expect(() => buildHeaders({ key: '' })).toThrow(/expected a string as "key"/);
+    expect(() => buildHeaders({ key: '' })).toThrow(/expected a non-empty string as "key"/);
   });
 });

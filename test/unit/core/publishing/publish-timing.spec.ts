@@ -22,7 +22,7 @@ describe('the schedule and TTL of an event', () => {
   });
 
   it.each<[string, object, RegExp]>([
-    ['both delayMs and at', { delayMs: 1, at: new Date() }, /"delayMs".*left out beside at/],
+    ['both delayMs and at', { delayMs: 1, at: new Date() }, /"delayMs".*cannot be combined with "at"/],
     ['an invalid date', { at: new Date('soon') }, /"at".*valid Date/],
     ['a date as a string', { at: '2030-01-01T00:00:00Z' }, /"at".*valid Date/],
     ["a date after the server's range", { at: new Date('3000-01-01') }, /"at".*2262/],
@@ -40,7 +40,7 @@ describe('the schedule and TTL of an event', () => {
 
   it('are rejected on NATS Streaming, with an alternative suggested', () => {
     expect(() => parseTiming({ delayMs: 5 }, true)).toThrow(
-      /"delayMs".*jetstream\(\).*2\.12.*StanOutbox.*RetryLaterException/,
+      /"delayMs".*jetstream\(\).*2\.14.*StanOutbox.*RetryLaterException/,
     );
     expect(() => parseTiming({ at: new Date() }, true)).toThrow(/"at".*RetryLaterException/);
     expect(() => parseTiming({ ttlMs: 5_000 }, true)).toThrow(/"ttlMs".*jetstream\(\)/);

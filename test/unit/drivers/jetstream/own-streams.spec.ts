@@ -92,8 +92,8 @@ describe('the max_age that earlier releases gave to the stream of delayed events
     const { reconcile, warnings } = setUp('delayed', { streams: 'require' }, { max_age: dayNs });
     expect((await reconcile()).max_age).toBe(dayNs);
     expect(warnings).toEqual([
-      'the stream "own" is at risk: it has a max_age of 1d, so a server restart deletes every delayed event that was ' +
-        'emitted longer ago; before the next server restart, run "nats stream edit own --max-age=0s"',
+      'the stream "own" is at risk: it has a max_age of 1d, so a server restart deletes every delayed event that is ' +
+        'older than that; before the next server restart, run "nats stream edit own --max-age=0s"',
     ]);
   });
 });

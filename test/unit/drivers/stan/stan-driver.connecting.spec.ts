@@ -87,7 +87,7 @@ describe('the first connection', () => {
     const { harness } = await connectDriver();
     expect(harness.driver.describe()).toEqual({
       broker: 'NATS Streaming',
-      afterTransportLost: 'the session may survive it',
+      afterTransportLost: 'reconnecting to resume the session',
     });
   });
 

@@ -40,7 +40,7 @@ describe('exactly-once handlers', () => {
       expect(() => selectTransactionalHandlers([lost])).toThrow(
         expect.objectContaining({
           code: 'STAN_INVALID_OPTION',
-          message: expect.stringMatching(new RegExp(`"${option}" of created: .*queueGroup.*client-81c`)) as string,
+          message: expect.stringMatching(new RegExp(`"${option}" of created .*client-81c.*queueGroup`)) as string,
         }),
       );
     });

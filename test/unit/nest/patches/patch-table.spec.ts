@@ -49,7 +49,7 @@ describe('the patches of Nest', () => {
     const { app, warnings } = await startFakeApp({ controllers: [Orders], isHybrid: true });
     app.useGlobalPipes(new ValidationPipe());
     app.useGlobalPipes(new ValidationPipe());
-    expect(warnings().filter((text) => text.includes('useGlobalPipes() came too late'))).toHaveLength(1);
+    expect(warnings().filter((text) => text.includes('useGlobalPipes() was called too late'))).toHaveLength(1);
   });
 
   it('let setTransportId() choose the handlers again after registration', async () => {

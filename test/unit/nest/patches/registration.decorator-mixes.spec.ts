@@ -130,7 +130,7 @@ describe('a method with several decorators', () => {
       }
       return Listener;
     };
-    expect(decorate).toThrow('option "transport" of Listener.handle: expected one transport for all decorators');
+    expect(decorate).toThrow('option "transport" of Listener.handle differs between the decorators');
   });
 
   it('is rejected together with a @MessagePattern', () => {
