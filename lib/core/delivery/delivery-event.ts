@@ -126,7 +126,7 @@ export interface AckWaitNearEvent extends DeliveryAttributes {
 }
 
 /**
- * The handler was not started for a delivery. The reasons: the event is already `running` here or `waiting` to start;
+ * The handler was not started for a delivery. The reasons: the event is already `running` or `waiting` to start;
  * it was `handled` before, and is acked again; too little of its ack wait was left (`expired`); it arrived before the delay of
  * a `RetryLaterException` was over (`tooEarly`); it was `givenUp`; its version (`stale`) or its id (`duplicate`) was
  * already applied.

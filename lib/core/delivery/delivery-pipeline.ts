@@ -32,6 +32,8 @@ export class DeliveryPipeline {
   private readonly duplicates: DuplicateFilter;
   /** The ack-wait policy, if the broker has in-progress acks and naks. */
   private readonly extendable: ExtendableAckWait | undefined;
+  /** The ack-wait policy otherwise. */
+  private readonly fixed: FixedAckWait | undefined;
   private readonly monitor: AckWaitMonitor;
   private readonly scheduler: Scheduler;
   private readonly runner: Runner;
@@ -52,13 +54,17 @@ export class DeliveryPipeline {
         ? new ExtendableAckWait(setup, this.table, () => this.scheduler)
         : new FixedAckWait(setup);
     this.extendable = policy instanceof ExtendableAckWait ? policy : undefined;
-    this.monitor = new AckWaitMonitor(setup, policy);
+    this.fixed = policy instanceof FixedAckWait ? policy : undefined;
+    this.monitor = new AckWaitMonitor(setup, policy, (event) => this.fixed?.isClaimed(event) === true);
     this.scheduler = new Scheduler(setup, this.table, policy, {
       lastArrivalMs: () => this.monitor.lastArrivalMs,
       runsHandler: ({ source, message }) =>
         source.kind !== 'delivered' || this.runner.findRequest(message) === undefined,
       decode: (message) => this.runner.inOwnContext(setup.decode, message),
-      onDequeued: (event, nowMs) => this.extendable?.restartAckWait(event, nowMs),
+      onDequeued: (event, nowMs) => {
+        this.extendable?.restartAckWait(event, nowMs);
+        this.fixed?.claimIfLate(event, nowMs);
+      },
       run: (event) => this.runner.start(event),
       onExpired: (message) => this.skip(message, 'expired'),
     });
@@ -76,7 +82,7 @@ export class DeliveryPipeline {
       },
     );
     this.counts = failures.counts;
-    const onSucceeded = policy instanceof FixedAckWait ? (tookMs: number) => policy.recordRunTime(tookMs) : undefined;
+    const onSucceeded = (tookMs: number): void => this.fixed?.recordRunTime(tookMs);
     this.runner = new Runner(setup, this.scheduler, failures, policy, this.monitor, onSucceeded);
     this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }
@@ -170,35 +176,8 @@ export class DeliveryPipeline {
    * stopping: a running handler must ack the newest arrival, and a handled event is acked again.
    */
   accept(message: DriverMessage): void {
-    const { duplicates, table } = this;
-    const isAcked = this.setup.options.ackMode === 'onDelivery';
-    const known = isAcked ? undefined : table.find(message);
-    if (known?.isHere === true) {
-      const reason = known.state === 'running' ? 'running' : 'waiting';
-      duplicates.arrived(message, known.isSettled());
-      const nowMs = this.monitor.arrivalMs();
-      const leftMs = known.ackWaitLeftMs(nowMs);
-      known.renew(message, nowMs);
-      this.skip(message, reason);
-      if (reason === 'running') this.monitor.redelivered(known, leftMs);
-      return;
-    }
-    const isHandled = duplicates.isHandled(message);
-    duplicates.arrived(message, isHandled);
-    if (isHandled) {
-      if (!isAcked) message.ack();
-      this.skip(message, 'handled');
-    } else if (isAcked) {
-      duplicates.settled(message);
-      this.take(message, ackedOnArrival);
-    } else {
-      const delayMs = known === undefined ? 0 : this.getDelayMs(known, message);
-      if (delayMs === undefined || !this.scheduler.isOpen()) return;
-      const event = table.admit(message, delivered, this.monitor.arrivalMs());
-      this.extendable?.adoptRenewals(event);
-      this.scheduler.enter(event, delayMs);
-      this.extendable?.startExtending(event);
-    }
+    if (this.setup.claims?.intercept(message) === true) this.skip(message, 'running');
+    else this.admit(message);
   }
 
   /** Accepts a parked or replayed event. Never throws. */
@@ -291,6 +270,38 @@ export class DeliveryPipeline {
     return this.table.whenAcked();
   }
 
+  private admit(message: DriverMessage): void {
+    const { duplicates, table } = this;
+    const isAcked = this.setup.options.ackMode === 'onDelivery';
+    const known = isAcked ? undefined : table.find(message);
+    if (known?.isHere === true) {
+      const reason = known.state === 'running' ? 'running' : 'waiting';
+      duplicates.arrived(message, known.isSettled());
+      const nowMs = this.monitor.arrivalMs();
+      const leftMs = known.ackWaitLeftMs(nowMs);
+      known.renew(message, nowMs);
+      this.skip(message, reason);
+      if (reason === 'running') this.monitor.redelivered(known, leftMs);
+      return;
+    }
+    const isHandled = duplicates.isHandled(message);
+    duplicates.arrived(message, isHandled);
+    if (isHandled) {
+      if (!isAcked) message.ack();
+      this.skip(message, 'handled');
+    } else if (isAcked) {
+      duplicates.settled(message);
+      this.take(message, ackedOnArrival);
+    } else {
+      const delayMs = known === undefined ? 0 : this.getDelayMs(known, message);
+      if (delayMs === undefined || !this.scheduler.isOpen()) return;
+      const event = table.admit(message, delivered, this.monitor.arrivalMs());
+      this.extendable?.adoptRenewals(event);
+      this.scheduler.enter(event, delayMs);
+      this.extendable?.startExtending(event);
+    }
+  }
+
   /** How long the redelivery of a failed event must wait here; undefined if it is skipped. */
   private getDelayMs(event: TrackedEvent, message: DriverMessage): number | undefined {
     const { failure } = event;
@@ -309,6 +320,7 @@ export class DeliveryPipeline {
 
   private acked(event: TrackedEvent, isSent: boolean): void {
     if (event.source.kind === 'delivered') this.duplicates.settled(event.message);
+    this.fixed?.endClaim(event, 'acked');
     this.table.update(event);
     this.stalls.recordProgress();
     this.scheduler.settled(event);

@@ -1,6 +1,7 @@
 import type { DeadLetter } from '../dead-letters/dead-letter.js';
 import type { DeadLetterRequests } from '../dead-letters/dead-letter-requests.js';
 import type { DriverMessage, GroupPeers } from '../driver/driver.js';
+import type { EventClaims } from '../instances/event-claims.js';
 import type { Limit } from '../limits/limit.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import type { Clock } from '../util/clock.js';
@@ -42,6 +43,8 @@ export interface DeliveryPipelineSetup {
   readonly isCronJob?: boolean | undefined;
   /** See `Driver.canExtendAckWait`. It selects the `AckWaitPolicy`. */
   readonly canExtendAckWait?: boolean | undefined;
+  /** The claims of the handler's queue group; see `usesClaims()`. */
+  readonly claims?: EventClaims | undefined;
   /** See `DriverSubscription.peers`. Returns undefined while the subscription is closed. */
   readonly getPeers?: () => GroupPeers | undefined;
   /** Called when `DeliveryPipeline.demand()` may have grown. */

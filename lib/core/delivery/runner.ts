@@ -39,7 +39,7 @@ export class Runner implements RunHost {
     private readonly policy: AckWaitPolicy,
     private readonly monitor: AckWaitMonitor,
     /** Called when an asynchronous run has succeeded. */
-    private readonly onSucceeded: ((tookMs: number) => void) | undefined,
+    private readonly onSucceeded: (tookMs: number) => void,
   ) {
     this.options = setup.options;
     this.clock = setup.clock;
@@ -155,7 +155,7 @@ export class Runner implements RunHost {
   private readonly succeed = (run: Run, outcome: unknown): void => {
     const { event } = run;
     const sinceMs = this.watched.size > 0 ? this.watched.get(run) : undefined;
-    if (sinceMs !== undefined) this.onSucceeded?.(realTimeOf(this.clock).nowMs() - sinceMs);
+    if (sinceMs !== undefined) this.onSucceeded(realTimeOf(this.clock).nowMs() - sinceMs);
     if (outcome !== 'left') {
       // Before the ack, which clears the event's failures.
       if (outcome !== 'skipped') this.failureHandler.succeeded(event);

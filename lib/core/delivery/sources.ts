@@ -1,4 +1,5 @@
 import type { DriverMessage } from '../driver/driver.js';
+import type { EventClaims } from '../instances/event-claims.js';
 
 /**
  * Where an event comes from, and so who keeps it until it is settled.
@@ -11,6 +12,8 @@ export interface Source {
   readonly kind: 'delivered' | 'ackedOnArrival' | 'parked' | 'replayed';
   /** For a replayed event, the delivery of its dead letter. */
   readonly carrier?: PendingMessage;
+  /** The claims of the subscription that has delivered the `carrier`. */
+  readonly claims?: EventClaims | undefined;
   /**
    * Keeps a parked event for another run after a failure. Never rejects.
    * @param deferMs - the minimum delay, if the handler asked for one

@@ -14,24 +14,14 @@ export function reserveTimeout(options: ResolvedSubscriptionOptions): ResolvedSu
 }
 
 /**
- * Whether a queued event starts only while a whole `timeoutMs` of its fixed ack wait is left. That leaves `ackWaitMs` for
- * waiting. If that were less than one run, a backlog of jobs would stand still for most of each ack wait.
+ * Whether the handler needs `EventClaims`: a queued job may outlast a fixed ack wait although it stays within `timeoutMs`,
+ * and then succeed in a second instance too. An event store prevents that by itself.
  */
-export function needsWholeTimeout(options: ResolvedSubscriptionOptions): boolean {
-  const { timeoutMs = Infinity } = options;
-  return canSucceedTwice(options) && timeoutMs <= getConfiguredAckWaitMs(options);
-}
-
-/** Whether a queued job may outlast its fixed ack wait although it stays within `timeoutMs`, and so succeed twice. */
-export function mayOutlastAckWait(options: ResolvedSubscriptionOptions): boolean {
-  const { reservedMs, concurrency, maxInFlight, lane, rateLimit } = options;
-  const canQueue = concurrency < maxInFlight || (lane ?? rateLimit) !== undefined;
-  return reservedMs !== undefined && canQueue && canSucceedTwice(options) && !needsWholeTimeout(options);
-}
-
-/** Whether a run that outlasts its ack wait could succeed in a second instance too. An event store prevents that. */
-function canSucceedTwice(options: ResolvedSubscriptionOptions): boolean {
-  return isSharedGroup(options) && options.ackMode !== 'onDelivery' && (options.inbox ?? options.version) === undefined;
+export function usesClaims(options: ResolvedSubscriptionOptions): boolean {
+  const { reservedMs, ackMode, inbox, version } = options;
+  return (
+    reservedMs !== undefined && isSharedGroup(options) && ackMode !== 'onDelivery' && (inbox ?? version) === undefined
+  );
 }
 
 /** `ackWaitMs` as the app has set it. */

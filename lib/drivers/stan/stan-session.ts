@@ -195,7 +195,10 @@ export class StanSession {
 
   /** Publishes to a core NATS subject. Does nothing while disconnected. */
   publishCore(subject: string, data: Buffer): void {
-    if (this.isReady()) this.client?.nc?.publish(subject, data);
+    const nats = this.isReady() ? this.client?.nc : undefined;
+    nats?.publish(subject, data);
+    // A claim must not wait for the handler that starts next, which may block the event loop.
+    nats?.flushPending();
   }
 
   /** `undefined` if the connection is closed. */

@@ -15,7 +15,9 @@ import { Quota } from '../../core/limits/quota.js';
 import { HandleObserver } from '../../core/observe/handle-observer.js';
 import { SafeTelemetry, isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
-import { mayOutlastAckWait } from '../../core/options/timeout.js';
+import { EventClaims } from '../../core/instances/event-claims.js';
+import { isSharedGroup } from '../../core/options/shared-group.js';
+import { usesClaims } from '../../core/options/timeout.js';
 import { createDecoder, DecodedEvent } from '../../core/payload/codec.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
@@ -46,6 +48,7 @@ export class HandlerFactory {
   /** The event store, if the start has prepared it only for a batch. */
   batchStore: StanEventStore | undefined;
   private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
+  private readonly claims = new Map<string, EventClaims>();
   private wildcardHandlers: readonly SubscribableHandler[] = [];
   private readonly telemetry: SafeTelemetry | undefined;
   private state: 'open' | 'stopped' | 'closed' = 'open';
@@ -99,7 +102,6 @@ export class HandlerFactory {
     if (store !== undefined) this.gates = this.createGates(store, [...gated.values()]);
     const quotas = this.createQuotas(handlers);
     for (const handler of handlers) {
-      this.warnOfShortAckWait(handler);
       const observed = observe(handler);
       const gatedHandler = gated.get(handler);
       const gate: Gate | undefined = gatedHandler === undefined ? undefined : this.gates?.createGate(gatedHandler);
@@ -114,6 +116,7 @@ export class HandlerFactory {
         ...(handler.cron !== undefined && this.observeJob(handler, common.emit)),
         ...this.waiting.createSetup(handler),
         limits: limits.length === 0 ? undefined : limits,
+        claims: usesClaims(handler.options) ? this.openClaims(handler) : undefined,
         allowsLongRuns: this.context.driver.allowsLongRuns,
         isCronJob: handler.cron !== undefined,
         onLateReturn: createLateReturnWarning(handler, (text) => this.context.events.log.warn(text)),
@@ -129,13 +132,15 @@ export class HandlerFactory {
   /** Its pipeline only forwards dead letters to the pipelines of their handlers. */
   createReplaySubscription(inbox: ReplayInbox): HandlerSubscription {
     const common = this.createPipelineSetup(inbox, new HandleObserver(this.telemetry));
+    const claims = this.claims.size > 0 && isSharedGroup(inbox.options) ? this.openClaims(inbox) : undefined;
     const setup: DeliveryPipelineSetup = {
       ...common,
+      claims,
       decode: ({ data }) => inbox.decode(data),
       // The pipeline passes on the result of `decode`.
       handle: (replay, delivery) =>
         inbox.replay(replay as Replay, delivery, (handler, message, source) =>
-          this.getPipeline(handler).take(message, source),
+          this.getPipeline(handler).take(message, { ...source, claims }),
         ),
       // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
       emit: (event) => {
@@ -292,16 +297,15 @@ export class HandlerFactory {
     }
   }
 
-  /** The line comes before the run, since a process that runs out of memory logs nothing more. */
-  private warnOfShortAckWait({ name, options }: SubscribableHandler): void {
-    if (!mayOutlastAckWait(options)) return;
-    const isOnlyForSlots = (options.lane ?? options.rateLimit) === undefined;
-    this.context.events.log.warn(
-      `${name}: STAN cannot extend an ack wait, so with several instances a job that has waited in the queue may run ` +
-        `twice; set ackWaitMs to at least timeoutMs${isOnlyForSlots ? `, or maxInFlight to ${options.concurrency}` : ''}`,
-    );
+  /** The handlers of a queue group share one subscription to its claims. */
+  private openClaims({ options }: Subscribed): EventClaims {
+    const group = JSON.stringify([options.durableName, options.queueGroup]);
+    const claims = this.claims.get(group) ?? new EventClaims(group, this.context.driver, this.context.clock);
+    this.claims.set(group, claims);
+    return claims;
   }
 
+  /** The line comes before the run, since a process that runs out of memory logs nothing more. */
   private logRepeatedDelivery(
     { name, service, options }: Subscribed,
     message: DriverMessage,

@@ -19,6 +19,8 @@ export class AckWaitMonitor {
   constructor(
     private readonly setup: DeliveryPipelineSetup,
     private readonly policy: AckWaitPolicy,
+    /** A claimed event may safely outlast its ack wait. */
+    private readonly isClaimed: (event: TrackedEvent) => boolean,
   ) {}
 
   get lastArrivalMs(): number {
@@ -63,8 +65,8 @@ export class AckWaitMonitor {
 
   private warnIfNear(event: TrackedEvent, tookMs: number): void {
     const { ackWaitMs, reservedMs = 0 } = this.setup.options;
-    if (tookMs > reservedMs + (ackWaitMs - reservedMs) * nearAckWait && this.warnings.allows())
-      this.warn(event, tookMs);
+    const isNear = tookMs > reservedMs + (ackWaitMs - reservedMs) * nearAckWait;
+    if (isNear && !this.isClaimed(event) && this.warnings.allows()) this.warn(event, tookMs);
   }
 
   private warn({ message }: TrackedEvent, tookMs: number, more?: { readonly orderAtRisk: true }): void {

@@ -2,7 +2,8 @@
  * When the ack wait of an event ends, the server may give the event to another instance. These are the rules for that:
  *
  * 1. A running event stays in this instance. If the broker can extend an ack wait, a run starts with a full one, and a
- *    long-running handler gets in-progress acks. Otherwise an event starts only if enough of its ack wait is left.
+ *    long-running handler gets in-progress acks. Otherwise an event starts only if enough of its ack wait is left, and a
+ *    run with `timeoutMs` that may outlast it is announced to the other instances.
  * 2. A waiting event may move to another instance, unless that instance would have to wait too, as for a rate limit.
  * 3. A delivery that ran no handler does not count as a failure. Other instances still count it, unless a retry record,
  *    the event store or a handover corrects their count.

@@ -1,14 +1,17 @@
-import { needsWholeTimeout } from '../../options/timeout.js';
 import { AckWaitPolicy } from './ack-wait-policy.js';
 import type { Redelivery } from './ack-wait-policy.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
  * The policy for a broker that has neither in-progress acks nor naks. A queued event starts only if its ack wait has room
- * for the run: for `timeoutMs` (see `needsWholeTimeout()`), or else for as long as the handler's recent runs took.
+ * for the handler's recent runs. If it has no room for a whole `timeoutMs`, the event is also claimed; see `EventClaims`.
+ *
+ * Reopening the subscription is no way to renew an ack wait. With other members, each reopening fetches another window of
+ * events. Without them, it postpones the redelivery of each unacked event by a further ack wait.
  */
 export class FixedAckWait extends AckWaitPolicy {
   private slowestRunMs = 0;
+  private readonly claimedUntilMs = new WeakMap<TrackedEvent, number>();
 
   isExtending(): boolean {
     return false;
@@ -18,16 +21,40 @@ export class FixedAckWait extends AckWaitPolicy {
     return true;
   }
 
-  leaveFailed(): Redelivery {
+  leaveFailed(event: TrackedEvent): Redelivery {
+    this.endClaim(event, 'failed');
     return { isDelayedByServer: false, holdsCredit: true };
   }
 
-  leaveInterrupted(): void {
-    // The server redelivers the event when the subscription closes.
+  /** The server redelivers the event when the subscription closes. */
+  leaveInterrupted(event: TrackedEvent): void {
+    this.endClaim(event, 'failed');
   }
 
   override getTimeForRetryMs(event: TrackedEvent): number {
     return super.getTimeForRetryMs(event) - this.timeoutMs;
+  }
+
+  /** Whether the other members were asked to skip the event during its current run. */
+  isClaimed(event: TrackedEvent): boolean {
+    return this.setup.clock.nowMs() < (this.claimedUntilMs.get(event) ?? -Infinity);
+  }
+
+  /** Call it when a queued event starts. */
+  claimIfLate(event: TrackedEvent, nowMs: number): void {
+    const { claims } = this.setup;
+    const { pending, source } = event;
+    if (claims === undefined || pending === undefined) return;
+    // An earlier redelivery means that this instance has left the group, so another member should run the event.
+    const fromMs = pending.ackDeadlineMs - this.marginMs - getLostMs(event);
+    if (nowMs + this.timeoutMs < fromMs) return;
+    const untilMs = nowMs + this.timeoutMs + this.marginMs;
+    this.claimedUntilMs.set(event, untilMs);
+    (source.claims ?? claims).claim(pending.message, { fromMs, untilMs });
+  }
+
+  endClaim({ pending, source }: TrackedEvent, outcome: 'acked' | 'failed'): void {
+    if (pending !== undefined) (source.claims ?? this.setup.claims)?.end(pending.message, outcome);
   }
 
   /**
@@ -41,14 +68,17 @@ export class FixedAckWait extends AckWaitPolicy {
   }
 
   protected getRequiredMs(event: TrackedEvent, nowMs: number): number {
-    const { options } = this.setup;
+    const { options, claims } = this.setup;
     if (!this.isShared || this.isTimelyRetry(event, nowMs)) return event.tries > 0 ? this.timeoutMs : 0;
-    const isWhole = needsWholeTimeout(options) || (event.tries > 0 && this.timeoutMs > 0);
-    const spareMs = options.ackWaitMs - (isWhole ? this.timeoutMs : 0);
-    const lostMs = event.pending?.message.redelivered === true ? Math.min(lostInHandoverMs, spareMs / 4) : 0;
-    const runMs = isWhole ? this.timeoutMs : this.slowestRunMs;
+    const lostMs = getLostMs(event);
+    // Older releases and disconnected members miss a claim, so an ordinary run should not depend on it.
+    if (event.tries === 0 && claims !== undefined)
+      return Math.min(this.slowestRunMs + lostMs, this.timeoutMs) + this.marginMs;
+    const needsWholeTimeout = event.tries > 0 && this.timeoutMs > 0;
+    const spareMs = options.ackWaitMs - (needsWholeTimeout ? this.timeoutMs : 0);
+    const runMs = needsWholeTimeout ? this.timeoutMs : this.slowestRunMs;
     const marginMs = spareMs / 10;
-    return Math.min(runMs + Math.max(marginMs, lostMs), options.ackWaitMs - marginMs);
+    return Math.min(runMs + Math.max(marginMs, Math.min(lostMs, spareMs / 4)), options.ackWaitMs - marginMs);
   }
 
   /** 0 without the option. It is capped like the ack wait that contains it. */
@@ -56,6 +86,11 @@ export class FixedAckWait extends AckWaitPolicy {
     const { timeoutMs = 0, reservedMs = 0 } = this.setup.options;
     return Math.min(timeoutMs, reservedMs);
   }
+}
+
+/** How much of its ack wait may have elapsed before the event arrived. */
+function getLostMs({ pending }: TrackedEvent): number {
+  return pending?.message.redelivered === true ? lostInHandoverMs : 0;
 }
 
 /** STAN starts the ack wait of an event from a leaving member 1.1 s before it redelivers the event [STAN-QUEUE-3]. */

@@ -84,7 +84,7 @@ export function planDay(random: Random, isJetStream: boolean): Plan {
   return { ...options, retention, episodes: possible.sort((one, other) => one.atMs - other.atMs) };
 }
 
-/** On STAN it is at least `timeoutMs`, as the warning at the start advises. */
+/** On STAN it is at least `timeoutMs`, which leaves a queued event time to wait for one run. */
 export function getAckWaitOptionMs({ timeoutMs = 0 }: Plan, isJetStream: boolean): number {
   return isJetStream ? ackWaitMs : Math.max(ackWaitMs, timeoutMs);
 }

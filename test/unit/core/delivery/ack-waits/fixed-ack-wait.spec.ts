@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../../../lib/core/options/resolve-subscription.js';
-import { mayOutlastAckWait, reserveTimeout } from '../../../../../lib/core/options/timeout.js';
+import { reserveTimeout, usesClaims } from '../../../../../lib/core/options/timeout.js';
 import { FinalFailure, PipelineHarness } from '../../../../support/pipeline-harness.js';
 
 const group = { queueGroup: 'orders', durableName: 'orders', ackWaitMs: 10_000 };
@@ -115,45 +115,14 @@ describe('with timeoutMs', () => {
   const inbox = { id: 'header' } as const;
 
   it.each([
-    ['no event can queue', {}, false],
-    ['maxInFlight equals concurrency', { concurrency: 2, maxInFlight: 2 }, false],
-    ['events wait for a slot', { concurrency: 2 }, true],
-    ['events wait for a lane', { lane: String }, true],
-    ['events wait for a rate limit', { rateLimit: 'partner' }, true],
-    ['ackWaitMs is as long as the timeout', { lane: String, timeoutMs: 10_000 }, false],
+    ['the handler is in a queue group', {}, true],
+    ['events are acked on arrival', { ackMode: 'onDelivery' as const }, false],
     ['an inbox prevents a second success', { concurrency: 2, inbox }, false],
     ['there is no queue group', { concurrency: 2, queueGroup: false as const }, false],
-  ])('the timeout is added to the ack wait once, and a risk is reported as needed, if %s', (_title, more, isAtRisk) => {
+  ])('the timeout is added to the ack wait once, and claims are used as needed, if %s', (_title, more, expected) => {
     const given = { ...group, timeoutMs: 60_000, ...more };
     const options = reserveTimeout(resolveSubscriptionOptions(given, undefined));
-    expect([options.ackWaitMs, mayOutlastAckWait(options)]).toEqual([10_000 + given.timeoutMs, isAtRisk]);
-  });
-
-  it.each([
-    [31_000, [1, 2]],
-    [32_000, [1]],
-  ])(
-    'if it exceeds ackWaitMs, an event starts while the recent runs would fit, here of %i ms',
-    async (ms, expected) => {
-      const harness = new PipelineHarness({ ...group, timeoutMs: 60_000, concurrency: 1 });
-      await arriveAll(harness, 2);
-      await finishAfter(harness, ms);
-      expect(started(harness)).toEqual(expected);
-    },
-  );
-
-  describe.each([{ concurrency: 1 }, { lane: () => 'one', concurrency: 3, maxInFlight: 3 }])('and %o', (options) => {
-    it.each([
-      [3_999, [1, 2, 3]],
-      [4_000, [1, 2]],
-    ])('an event starts only with its whole timeout left, here after 50 s and %i ms', async (ms, expected) => {
-      const harness = new PipelineHarness({ ...job, ...options });
-      await arriveAll(harness, 3);
-      await harness.clock.advance(50_000);
-      await harness.lastRun().fail(new FinalFailure());
-      await finishAfter(harness, ms);
-      expect(started(harness)).toEqual(expected);
-    });
+    expect([options.ackWaitMs, usesClaims(options)]).toEqual([10_000 + given.timeoutMs, expected]);
   });
 
   it('an event that could not start does so when it is redelivered, and that is its first delivery', async () => {

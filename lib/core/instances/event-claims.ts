@@ -1,0 +1,141 @@
+import { createHash, randomUUID } from 'node:crypto';
+
+import type { Driver, DriverMessage } from '../driver/driver.js';
+import type { Clock } from '../util/clock.js';
+import { hasTypes, toFields } from './reply-fields.js';
+import type { Fields } from './reply-fields.js';
+
+/**
+ * Stands in for the in-progress acks that STAN lacks. A member of a queue group claims an event whose run may outlast its
+ * ack wait, and the other members skip its redelivery. The late ack still settles the event [STAN-ACK-7].
+ *
+ * Claims travel over core NATS. Releases before 0.6.0 do not listen to them.
+ */
+export class EventClaims {
+  private readonly id = randomUUID();
+  private readonly own = new Map<string, Period>();
+  private readonly others = new Map<string, Claim>();
+  private readonly publish: (data: Buffer) => void;
+
+  /**
+   * Create it once the driver is connected, and before the group's handlers subscribe.
+   * @param group - identifies the queue group, including its durable name
+   */
+  constructor(
+    group: string,
+    driver: Pick<Driver, 'openDiscovery' | 'on'>,
+    private readonly clock: Clock,
+  ) {
+    // Every STAN client may publish and subscribe below _INBOX, where its events and acks travel.
+    const subject = `_INBOX.nestjs-stan.claims.${createHash('sha256').update(group).digest('hex').slice(0, 32)}`;
+    this.publish = driver.openDiscovery(subject, (data) => this.receive(data));
+    this.send('join');
+    driver.on(({ type }) => {
+      if (type !== 'transportRestored' && type !== 'sessionRestored' && type !== 'serverAnswered') return;
+      this.send('join');
+      this.repeatClaims();
+    });
+  }
+
+  /** Asks the other members to skip the event if they receive it during this period. */
+  claim(message: DriverMessage, period: Period): void {
+    this.removeExpired(this.own);
+    this.own.set(toKey(message), period);
+    this.sendClaim(toKey(message), period);
+  }
+
+  /** Ends this member's claim, if it has one. */
+  end(message: DriverMessage, outcome: 'acked' | 'failed'): void {
+    if (this.own.size > 0 && this.own.delete(toKey(message))) this.send(outcome, { key: toKey(message) });
+  }
+
+  /**
+   * Returns true if another member has claimed the event. The message is then acked here as soon as that member has acked:
+   * the server reopens a full window only for the member that sends the ack. Source: nats-streaming-server 0.25.6
+   * server/server.go (processAck).
+   */
+  intercept(message: DriverMessage): boolean {
+    const claim = message.redelivered ? this.others.get(toKey(message)) : undefined;
+    if (claim === undefined || !this.isActive(claim)) return false;
+    if (claim.isAcked === true) message.ack();
+    else claim.skipped = message;
+    return true;
+  }
+
+  private receive(data: Uint8Array): void {
+    let fields: Fields;
+    try {
+      fields = toFields(JSON.parse(Buffer.from(data).toString('utf8')));
+    } catch {
+      return;
+    }
+    const { type, sender, key } = fields;
+    if (sender === this.id) return;
+    if (type === 'join') this.repeatClaims();
+    if (typeof key !== 'string' || key.length > maxKeyLength) return;
+    if (type === 'claim') this.onClaim(key, fields);
+    else if (type === 'acked') this.onAcked(key);
+    else if (type === 'failed') this.others.delete(key);
+  }
+
+  private onClaim(key: string, { startsInMs, endsInMs }: Fields): void {
+    this.removeExpired(this.others);
+    if (!hasTypes([], [startsInMs, endsInMs]) || this.others.size >= maxClaims) return;
+    const nowMs = this.clock.nowMs();
+    const period = { fromMs: nowMs + (startsInMs as number), untilMs: nowMs + (endsInMs as number) };
+    this.others.set(key, { ...this.others.get(key), ...period });
+  }
+
+  private onAcked(key: string): void {
+    const claim = this.others.get(key);
+    claim?.skipped?.ack();
+    // The redelivery may already be on its way.
+    if (claim !== undefined && claim.skipped === undefined && this.isActive(claim)) claim.isAcked = true;
+    else this.others.delete(key);
+  }
+
+  private repeatClaims(): void {
+    this.removeExpired(this.own);
+    for (const [key, period] of this.own) this.sendClaim(key, period);
+  }
+
+  /** The times are relative, since the clocks of the members differ. */
+  private sendClaim(key: string, { fromMs, untilMs }: Period): void {
+    const nowMs = this.clock.nowMs();
+    this.send('claim', { key, startsInMs: Math.floor(fromMs - nowMs), endsInMs: Math.ceil(untilMs - nowMs) });
+  }
+
+  private send(type: 'join' | 'claim' | 'acked' | 'failed', fields?: Fields): void {
+    this.publish(Buffer.from(JSON.stringify({ type, sender: this.id, ...fields })));
+  }
+
+  private isActive({ fromMs, untilMs }: Period): boolean {
+    const nowMs = this.clock.nowMs();
+    return fromMs <= nowMs && nowMs < untilMs;
+  }
+
+  private removeExpired(claims: Map<string, Period>): void {
+    const nowMs = this.clock.nowMs();
+    for (const [key, { untilMs }] of claims) if (untilMs <= nowMs) claims.delete(key);
+  }
+}
+
+interface Period {
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
+interface Claim extends Period {
+  /** The redelivery that this member has received. */
+  skipped?: DriverMessage;
+  isAcked?: true;
+}
+
+/** The timestamp distinguishes the events of two clusters, and those of a server that has lost its store. */
+function toKey({ subject, sequence, timestampNs }: DriverMessage): string {
+  return `${subject} ${sequence} ${timestampNs}`;
+}
+
+/** Any client can publish claims, so their memory is bounded. */
+const maxClaims = 10_000;
+const maxKeyLength = 1_024;
