@@ -72,10 +72,12 @@ export interface DeliveryPipelineSetup {
   readonly isRetired?: (message: DriverMessage) => boolean;
   /**
    * Called before the first run here of an event whose earlier deliveries this process cannot explain. Never throws.
-   * @param isCrashSuspect - false if a backlog or a deploy may explain them
    */
-  readonly onRepeatedDelivery?: (message: DriverMessage, isCrashSuspect: boolean) => void;
+  readonly onRepeatedDelivery?: (message: DriverMessage, crash: CrashLikelihood) => void;
 }
+
+/** Whether crashes have caused an event's redeliveries. `possible` means that a healthy backlog would look the same. */
+export type CrashLikelihood = 'likely' | 'possible' | 'unlikely';
 
 export interface ThrottleStart {
   readonly sequence: number;

@@ -3,7 +3,7 @@ import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
 import { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
-import type { DeliveryPipelineSetup } from '../../core/delivery/pipeline-setup.js';
+import type { CrashLikelihood, DeliveryPipelineSetup } from '../../core/delivery/pipeline-setup.js';
 import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js';
 import { redeliveryTimeoutMs } from '../../core/delivery/tracked-event.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
@@ -211,7 +211,7 @@ export class HandlerFactory {
       },
       hasListeners: () => observer.wantsOutcomes || events.hub.has('handled') || isDeliveryObserved(),
       getTraceId: ({ sequence, headerText }) => observer.getTraceId(sequence) ?? parseTraceId(headerText),
-      onRepeatedDelivery: (message, isCrashSuspect) => this.logRepeatedDelivery(subscribed, message, isCrashSuspect),
+      onRepeatedDelivery: (message, crash) => this.logRepeatedDelivery(subscribed, message, crash),
       onAckDropped: (message) => this.warnOfDroppedAck(subscribed, message),
       onLaneTimeout: createLaneWarning(subscribed.name, clock, (text) => events.log.warn(text)),
       storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
@@ -309,18 +309,23 @@ export class HandlerFactory {
   private logRepeatedDelivery(
     { name, service, options }: Subscribed,
     message: DriverMessage,
-    isCrashSuspect: boolean,
+    crash: CrashLikelihood,
   ): void {
     const { subject, sequence, redeliveryCount } = message;
     const canSkip = options.deadLetter !== undefined && this.context.options.control !== undefined;
-    const warning =
-      '; if the process crashes now, this event may be the cause' +
-      (canSkip ? `: skip it with ${this.deadLetterRequests.formatCommand(service, message)}` : '');
+    const remedy = canSkip ? `: skip it with ${this.deadLetterRequests.formatCommand(service, message)}` : '';
+    const advice = {
+      likely: `; if the process crashes now, this event may be the cause${remedy}`,
+      possible:
+        '; that is normal in a backlog after a deploy or a pause, and needs no action. If the process keeps crashing ' +
+        `instead, this event may be the cause, or one that is logged after it at the level "log"${remedy}`,
+      unlikely: '',
+    };
     const text =
       `${name}: starting event ${sequence} of "${subject}", which was delivered ${redeliveryCount} times before without an ` +
-      `ack${isCrashSuspect ? warning : ''}`;
+      `ack${advice[crash]}`;
     const fields = { subject, sequence, handler: name, delivery: redeliveryCount + 1 };
-    logLine(this.context.events.log, { level: isCrashSuspect ? 'warn' : 'log', text, fields });
+    logLine(this.context.events.log, { level: crash === 'unlikely' ? 'log' : 'warn', text, fields });
   }
 
   /** An automatic ack that a lost session drops needs no warning: the loss is logged, and the redelivery is acked again. */

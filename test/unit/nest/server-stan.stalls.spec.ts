@@ -234,6 +234,13 @@ describe('an event that may have crashed earlier processes', () => {
     expect(lines).toContainEqual(expect.stringContaining('starting event 2 of "ticket", which was delivered 2 times'));
   });
 
+  it('gets one warning, with the harmless cause first, if a backlog would look the same', async () => {
+    const { deliver } = await startService(() => undefined, { concurrency: 1 });
+    await deliver([1, 2, 3], 4);
+    expect(lines.filter((line) => line.includes('crash'))).toEqual([expect.stringMatching(/event 1 .*backlog.*crash/)]);
+    expect(lines.filter((line) => line.includes('starting event'))).toHaveLength(3);
+  });
+
   it('is logged for at most one window of events', async () => {
     const { deliver } = await startService(() => undefined);
     await deliver([1, 2, 3, 4, 5], 2);

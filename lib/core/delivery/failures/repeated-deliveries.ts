@@ -1,17 +1,18 @@
-import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
+import type { CrashLikelihood, DeliveryPipelineSetup } from '../pipeline-setup.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
  * Reports an event that is about to run after deliveries that this process cannot explain. A crash leaves no failure behind,
  * so this is the only trace of the event that has caused it.
  *
- * Deploys and backlogs cause redeliveries too. So a crash is suspected from the third delivery only if the handler has no
- * queue and no new event has come first. On STAN, where `doctor` cannot find the event, it is otherwise suspected from the fifth,
- * until this process has survived such an event.
+ * Deploys and backlogs cause redeliveries too. So a crash is likely only if the handler has no queue and no new event has
+ * come first. On STAN, `doctor` cannot find the event, so a crash is also reported as possible from the fifth delivery. That
+ * happens once, and not after this process has survived such an event.
  */
 export class RepeatedDeliveries {
   private reportedCount = 0;
   private hasRunNewEvent = false;
+  private hasReportedPossibleCrash = false;
   /** When this process first acked an event that had been delivered repeatedly. */
   private firstAckedAtMs = Infinity;
 
@@ -39,14 +40,20 @@ export class RepeatedDeliveries {
 
   /** Limited to one window of events, as each restart begins the count anew. */
   private report(event: TrackedEvent): void {
-    const { options, clock, canExtendAckWait = false } = this.setup;
     const count = this.countUnexplained(event);
-    if (count < minRedeliveries || this.reportedCount >= options.maxInFlight) return;
+    if (count < minRedeliveries || this.reportedCount >= this.setup.options.maxInFlight) return;
     this.reportedCount += 1;
-    const isFirstWork = !this.hasRunNewEvent && !this.canQueue();
+    const crash = this.assessCrash(count);
+    if (crash === 'possible') this.hasReportedPossibleCrash = true;
+    this.setup.onRepeatedDelivery?.(event.message, crash);
+  }
+
+  private assessCrash(unexplainedCount: number): CrashLikelihood {
+    const { clock, canExtendAckWait = false } = this.setup;
+    if (!this.hasRunNewEvent && !this.canQueue()) return 'likely';
+    if (canExtendAckWait || this.hasReportedPossibleCrash) return 'unlikely';
     const hasSurvived = clock.nowMs() - this.firstAckedAtMs >= survivalMs;
-    const isLooping = !canExtendAckWait && count >= manyRedeliveries && !hasSurvived;
-    this.setup.onRepeatedDelivery?.(event.message, isFirstWork || isLooping);
+    return unexplainedCount >= manyRedeliveries && !hasSurvived ? 'possible' : 'unlikely';
   }
 
   private countUnexplained({ message, tries, renewals, failure, unackedSinceMs, stored }: TrackedEvent): number {

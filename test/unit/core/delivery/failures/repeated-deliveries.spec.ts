@@ -6,8 +6,8 @@ function createHarness(options: object, canExtendAckWait = false) {
   const suspects: number[] = [];
   const harness = new PipelineHarness(options, undefined, {
     canExtendAckWait,
-    onRepeatedDelivery: ({ sequence }, isCrashSuspect) => {
-      if (isCrashSuspect) suspects.push(sequence);
+    onRepeatedDelivery: ({ sequence }, crash) => {
+      if (crash !== 'unlikely') suspects.push(sequence);
     },
   });
   return Object.assign(harness, { suspects });
@@ -38,12 +38,12 @@ it.each([
 });
 
 it.each([
-  ['is no longer suspected a second after the ack of such an event', 1_000, true, [1]],
-  ['is still suspected right after that ack, which a crash would lose', 999, true, [1, 2]],
-  ['is still suspected after such an event has failed', 1_000, false, [1, 2]],
+  ['is no longer suspected a second after the ack of such an event', 1_000, true, []],
+  ['is still suspected right after that ack, which a crash would lose', 999, true, [2]],
+  ['is still suspected after such an event has failed', 1_000, false, [2]],
 ])('a backlog that was delivered many times %s', async (_title, ms, succeeds, suspects) => {
   const harness = createHarness({ concurrency: 1 });
-  await harness.arrive(1, { redeliveryCount: 9 });
+  await harness.arrive(1, { redeliveryCount: 3 });
   await (succeeds ? harness.lastRun().succeed() : harness.lastRun().fail(new Error('no')));
   await harness.clock.advance(ms);
   await harness.arrive(2, { redeliveryCount: 9 });
