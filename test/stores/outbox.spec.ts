@@ -8,6 +8,7 @@ import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
 import { runCli } from '../../lib/cli/run-cli.js';
+import type { QuickRoundRequest, QuickRoundStore } from '../../lib/core/outbox/quick-round.js';
 import { getCollection } from '../../lib/stores/mongodb/driver.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, upTo } from '../support/contract.js';
@@ -298,6 +299,184 @@ describe('the outbox on Postgres', () => {
     const schema = postgres.schema();
     await postgres.pool.query(`CREATE SCHEMA ${schema}; CREATE TABLE ${schema}.outbox (id bigint, event jsonb)`);
     await expect(open(createStore({ schema }))).rejects.toThrow('has a table "outbox" that nestjs-stan did not create');
+  });
+
+  describe('a quick round', () => {
+    const runQuick = (
+      outbox: QuickRoundStore,
+      over: Partial<QuickRoundRequest> = {},
+      signal = new AbortController().signal,
+    ) => {
+      const lease = { owner: 'a', leaseMs: 600_000, renewBelowMs: 400_000 };
+      const query = { limit: 10, maxBytes: 1e6, exceptRefs: [] };
+      return outbox.quickRound!(() => ({ ...lease, ...query, transactions: [], acked: [], ...over }), signal);
+    };
+    const inspect = (outbox: OutboxStore) => outbox.round((round) => round.inspect('a', []));
+    const openPool = (options: string) => {
+      const pool = new pg.Pool({ connectionString: postgres.url, options, max: 1 });
+      cleanUpAfterTest(() => pool.end());
+      return pool;
+    };
+    /** Three ready events, beside a delayed one and one of another service. */
+    const fill = async (pool = postgres.pool) => {
+      const schema = postgres.schema();
+      const store = createStore({ schema }, pool);
+      const [outbox, other] = [await open(store), await open(store, 'tickets')];
+      await store.transaction(async (tx) => {
+        await other.add(tx, createEvent('other'));
+        await outbox.add(tx, createEvent('delayed', { dueAtMs: Date.UTC(2100, 0) }));
+        await outbox.addMany!(tx, [
+          createEvent('1', { ttlMs: 5 }),
+          createEvent('2', { key: 'k' }),
+          createEvent('3', { key: 'k' }),
+        ]);
+      });
+      const events = await read(outbox);
+      return { schema, outbox, events, refs: events.map(({ ref }) => ref) };
+    };
+
+    it('reads the same events as a full round, within its limits', async () => {
+      const { outbox, events, refs } = await fill();
+      expect(await runQuick(outbox)).toEqual({ lease: 'mine', ended: [], events });
+      expect((await runQuick(outbox, { limit: 2 }))!.events).toEqual(events.slice(0, 2));
+      expect((await runQuick(outbox, { maxBytes: 1 }))!.events).toEqual(events.slice(0, 1));
+      expect((await runQuick(outbox, { exceptRefs: refs.slice(0, 1) }))!.events).toEqual(events.slice(1));
+      const samePositions = refs.map((ref) => `${ref}0`);
+      expect((await runQuick(outbox, { acked: samePositions, exceptRefs: samePositions }))!.events).toEqual(events);
+    });
+
+    it('keeps the lease while events are in flight, and releases it when the last one is deleted', async () => {
+      const { outbox, refs } = await fill();
+      const [acked, inFlight] = [refs.slice(0, 2), refs.slice(2)];
+      expect(await runQuick(outbox, { acked, exceptRefs: inFlight })).toMatchObject({ lease: 'mine', events: [] });
+      expect([(await inspect(outbox)).lease, await readIds(outbox)]).toEqual(['mine', ['3']]);
+      expect(await runQuick(outbox, { acked: inFlight })).toMatchObject({ lease: 'free', events: [] });
+      expect([(await inspect(outbox)).lease, await readIds(outbox)]).toEqual(['free', []]);
+    });
+
+    it.each([
+      [300_000, true],
+      [500_000, false],
+    ])('renews a lease with %i of 600000 ms left: %s', async (leftMs, isRenewed) => {
+      const { outbox } = await fill();
+      await outbox.round((round) => round.acquireLease('a', leftMs));
+      await runQuick(outbox);
+      expect((await inspect(outbox)).leaseLeftMs > leftMs).toBe(isRenewed);
+    });
+
+    it('deletes acked events but reads nothing while another relay holds or is taking the lease', async () => {
+      const { outbox, events, refs } = await fill();
+      await outbox.round((round) => round.acquireLease('b', 600_000));
+      expect(await runQuick(outbox, { acked: refs.slice(0, 1) })).toMatchObject({ lease: 'other', events: [] });
+      await outbox.round((round) => round.releaseLease('b'));
+      await outbox.round(async (round) => {
+        await round.acquireLease('b', 0);
+        expect(await runQuick(outbox)).toMatchObject({ lease: 'other', events: [] });
+      });
+      expect(await runQuick(outbox)).toMatchObject({ lease: 'mine', events: events.slice(1) });
+    });
+
+    it('reports the end of a transaction together with its events', async () => {
+      const [outbox, client] = [await open(createStore()), await connect()];
+      await client.query('BEGIN');
+      const transactions = [await outbox.add(client, createEvent('1'))];
+      expect(await runQuick(outbox, { transactions })).toEqual({ lease: 'free', ended: [], events: [] });
+      await client.query('COMMIT');
+      expect(await runQuick(outbox, { transactions })).toMatchObject({ ended: transactions, events: [{}] });
+    });
+
+    it('changes nothing if the outbox has a refused event', async () => {
+      const { outbox, refs } = await fill();
+      await outbox.round((round) => round.refuse([{ ref: refs[1], error: 'too large', retryAtMs: 0 }]));
+      expect(await runQuick(outbox, { acked: refs })).toBeUndefined();
+      expect([(await inspect(outbox)).lease, await readIds(outbox)]).toEqual(['free', ['1']]);
+    });
+
+    it('reads nothing behind an event that another relay refuses during the round', async () => {
+      const [{ schema, outbox, refs }, client] = [await fill(), await connect()];
+      await client.query(`BEGIN; DELETE FROM ${schema}.outbox WHERE id = '1';
+        UPDATE ${schema}.outbox SET error = 'too large', due_at = 1 WHERE id = '2'`);
+      const result = runQuick(outbox, { acked: refs.slice(0, 1) });
+      const blocked = 'SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
+      await eventually(async () => (await client.query(blocked)).rowCount! > 0);
+      await client.query('COMMIT');
+      expect(await result).toMatchObject({ events: [] });
+    });
+
+    it.each(['default_transaction_isolation=serializable', 'default_transaction_read_only=on'])(
+      'is left to the full round with %s',
+      async (setting) => {
+        const { schema } = await fill();
+        const store = createStore({ schema }, openPool(`-c ${setting}`));
+        expect(await runQuick(store.openOutbox('orders', () => undefined))).toBeUndefined();
+      },
+    );
+
+    it('does not bypass a wrapped adapter or a wrapped round()', async () => {
+      const { schema, outbox } = await fill();
+      const sql = fromPg(postgres.pool);
+      const wrapped = new PostgresEventStore({ ...sql, query: (...args) => sql.query(...args) }, { schema });
+      expect(await runQuick(await open(wrapped))).toBeUndefined();
+      outbox.round = outbox.round.bind(outbox);
+      expect(await runQuick(outbox)).toBeUndefined();
+    });
+
+    it.each(['check', 'off'])(
+      "uses the function of migrationSql() with migrate: '%s', and does not create it",
+      async (migrate) => {
+        const schema = postgres.schema();
+        await postgres.pool.query(PostgresEventStore.migrationSql({ schema, outbox: true }));
+        expect(await runQuick(await open(createStore({ schema, migrate })))).toMatchObject({ lease: 'free' });
+        await postgres.pool.query(`DROP FUNCTION ${schema}.outbox_round`);
+        expect(await runQuick(await open(createStore({ schema, migrate })))).toBeUndefined();
+        expect(await runQuick(await open(createStore({ schema })))).toMatchObject({ lease: 'free' });
+      },
+    );
+
+    it.each(['DROP FUNCTION SCHEMA.outbox_round', 'REVOKE ALL ON FUNCTION SCHEMA.outbox_round FROM PUBLIC'])(
+      'is left to the full round after %s, and the next start runs no failing statement',
+      async (statement) => {
+        const [{ schema }, role] = [await fill(), postgres.schema()];
+        await postgres.pool.query(`CREATE ROLE ${role}; GRANT USAGE ON SCHEMA ${schema} TO ${role};
+          GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO ${role}`);
+        const pool = openPool(`-c role=${role}`);
+        const running = await open(createStore({ schema }, pool));
+        expect(await runQuick(running)).toMatchObject({ lease: 'mine' });
+        await postgres.pool.query(statement.replace('SCHEMA', schema));
+        expect(await runQuick(running)).toBeUndefined();
+
+        const failures: Error[] = [];
+        pool.on('release', (error) => error && failures.push(error));
+        const restarted = await open(createStore({ schema }, pool));
+        expect([await runQuick(running), await runQuick(restarted)]).toEqual([undefined, undefined]);
+        expect([await readIds(restarted), failures]).toEqual([['1', '2', '3'], []]);
+      },
+    );
+
+    it("sets the server's time limits for its own transaction only, and fails with a DatabaseError", async () => {
+      const pool = openPool('-c synchronous_commit=on');
+      const { schema, outbox, refs } = await fill(pool);
+      const settings = `concat_ws(' ', current_setting('lock_timeout'), current_setting('transaction_timeout'),
+        current_setting('synchronous_commit'))`;
+      await runQuick(outbox);
+      expect((await pool.query(`SELECT ${settings} AS settings`)).rows).toEqual([{ settings: '0 0 on' }]);
+      await pool.query(`
+        CREATE FUNCTION ${schema}.fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE '%', ${settings}; END $$;
+        CREATE TRIGGER fail BEFORE DELETE ON ${schema}.outbox EXECUTE FUNCTION ${schema}.fail()`);
+      const error = { name: 'DatabaseError', code: 'P0001', message: '10s 10s off' };
+      await expect(runQuick(outbox, { acked: refs })).rejects.toMatchObject(error);
+    });
+
+    it('closes its connection when the relay gives up', async () => {
+      const [{ schema, outbox }, client] = [await fill(), await connect()];
+      await client.query(`BEGIN; LOCK ${schema}.outbox`);
+      const controller = new AbortController();
+      const result = runQuick(outbox, {}, controller.signal);
+      const blocked = `SELECT 1 FROM pg_locks WHERE NOT granted AND relation = to_regclass('${schema}.outbox')`;
+      await eventually(async () => (await client.query(blocked)).rowCount! > 0);
+      controller.abort();
+      await expect(result).rejects.toThrow('Connection terminated');
+    });
   });
 
   worksEndToEnd(() => {

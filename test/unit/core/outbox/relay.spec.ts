@@ -2,10 +2,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import fc from 'fast-check';
 import { PayloadTooLargeError, PublishBufferFullError, PublishTimeoutError, StanClosedError } from 'nestjs-stan';
-import type { OutboxRefusal, OutboxStats, OutboxStore, StoredOutboxEvent } from 'nestjs-stan';
+import type { OutboxRefusal, OutboxRound, OutboxStats, OutboxStore, StoredOutboxEvent } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { OutboxMonitor } from '../../../../lib/core/outbox/outbox-monitor.js';
+import type { QuickRoundRequest, QuickRoundStore } from '../../../../lib/core/outbox/quick-round.js';
 import { OutboxRelay } from '../../../../lib/core/outbox/relay.js';
 import { FakeClock } from '../../../support/fake-clock.js';
 import { latch } from '../../../support/wait.js';
@@ -27,15 +28,38 @@ class RelayClock extends FakeClock {
   }
 }
 
-function createFixture() {
+/** The steps of the function `outbox_round`, on the round of a test, so that the test's faults apply to both kinds of round. */
+async function runQuickRound(round: OutboxRound, request: QuickRoundRequest) {
+  const { owner, acked, exceptRefs } = request;
+  const state = await round.inspect(owner, request.transactions);
+  let { lease } = state;
+  if (lease === 'free' ? state.hasReadyEvents : lease === 'mine' && state.leaseLeftMs < request.renewBelowMs)
+    lease = (await round.acquireLease(owner, request.leaseMs)) ? 'mine' : 'other';
+  if (acked.length > 0) await round.remove(acked);
+  const events = lease === 'mine' ? await round.read({ ...request, exceptSubjects: [] }) : [];
+  if (lease === 'mine' && events.length + exceptRefs.length === 0) {
+    await round.releaseLease(owner);
+    lease = 'free';
+  }
+  return { lease, events, ended: state.ended };
+}
+
+function createRelayFixture(kind: 'full' | 'quick') {
   const clock = new RelayClock();
   const table = new MemoryEventStore().openOutbox('orders', () => undefined);
   /** Publishes without an outcome, and the ids of all publishes so far. */
   const inFlight: Publish[] = [];
   const sent: string[] = [];
-  const counts = { rounds: 0, connects: 0 };
+  const counts = { rounds: 0, quickRounds: 0, connects: 0 };
   const startRelay = (round: OutboxStore['round'] = (work) => table.round(work), maxBytes = 1e6) => {
-    const store = { round: (work, signal) => ((counts.rounds += 1), round(work, signal)) } as OutboxStore;
+    const store = { round: (work, signal) => ((counts.rounds += 1), round(work, signal)) } as QuickRoundStore;
+    if (kind === 'quick')
+      store.quickRound = (getRequest, signal) =>
+        store.round(async (steps) => {
+          counts.quickRounds += 1;
+          const request = getRequest();
+          return request === undefined || (await stats()).refused > 0 ? undefined : runQuickRound(steps, request);
+        }, signal);
     const publish = (event, done) => {
       sent.push(event.headerText);
       inFlight.push({ id: event.headerText, event, done });
@@ -77,7 +101,10 @@ function createFixture() {
   return { clock, table, inFlight, sent, counts, startRelay, add, settle, getLease, stats };
 }
 
-describe('the outbox relay', () => {
+describe.each(['full', 'quick'] as const)('the outbox relay with %s rounds', (kind) => {
+  const createFixture = () => createRelayFixture(kind);
+  const busyRestMs = { full: 50, quick: 25 }[kind];
+
   it('has one event per key in flight, deletes what is acked, and releases the lease when it is done', async () => {
     const { clock, sent, startRelay, add, settle, getLease, stats } = createFixture();
     for (const id of ['a1', 'a2', 'b1']) await add(id, { key: id[0] });
@@ -100,7 +127,7 @@ describe('the outbox relay', () => {
     expect(sent).toEqual(['a']);
   });
 
-  it('collects the commits of 50 ms in one round under sustained load', async () => {
+  it(`collects the commits of ${busyRestMs} ms in one round under sustained load`, async () => {
     const { clock, sent, inFlight, counts, startRelay, add } = createFixture();
     const relay = startRelay();
     for (let ms = 0; ms < 500; ms += 1) {
@@ -109,8 +136,8 @@ describe('the outbox relay', () => {
       await clock.advance(1);
       for (const { done } of inFlight.splice(0)) done();
     }
-    expect(sent.length).toBeGreaterThanOrEqual(450);
-    expect(counts.rounds).toBeLessThan(13);
+    expect(sent.length).toBeGreaterThanOrEqual(500 - busyRestMs);
+    expect(counts.rounds).toBeLessThan(500 / busyRestMs + 3);
   });
 
   it('does not rest after a round that has deleted half a window but read little', async () => {
@@ -139,10 +166,10 @@ describe('the outbox relay', () => {
   });
 
   it.each([
-    [200, 1, 200],
+    [200, 1, { full: 200, quick: 205 }[kind]],
     [200, 2, 50],
     [20, 9, 25],
-    [20, 10, 50],
+    [20, 10, busyRestMs],
   ])('rests after a round of %i ms with %i events for %i ms', async (tookMs, eventCount, restMs) => {
     const { clock, table, counts, startRelay, add } = createFixture();
     for (let n = 0; n < eventCount; n += 1) await add(String(n));
@@ -513,6 +540,55 @@ describe('the outbox relay', () => {
       expect(byKey(stored)).toEqual(byKey(added));
     });
     await fc.assert(property, { numRuns: 40 });
+  });
+});
+
+describe('the choice between quick and full rounds', () => {
+  it('runs a full round only for each sweep while events flow', async () => {
+    const { clock, sent, inFlight, counts, startRelay, add } = createRelayFixture('quick');
+    const relay = startRelay();
+    for (let n = 0; n < 25; n += 1) {
+      await add(String(n));
+      relay.onCommit();
+      await clock.advance(100);
+      for (const { done } of inFlight.splice(0)) done();
+    }
+    expect([sent.length, counts.rounds - counts.quickRounds]).toEqual([25, 3]);
+  });
+
+  it('tries only one quick round per second while a subject is stalled', async () => {
+    const { clock, counts, startRelay, add } = createRelayFixture('quick');
+    await add('never acked');
+    startRelay();
+    await clock.advance(2_500);
+    const before = counts.quickRounds;
+    await clock.advance(3_000);
+    expect(counts.quickRounds - before).toBe(3);
+  });
+
+  it('looks ahead to other keys after a quick round has filled the window', async () => {
+    const { clock, sent, counts, startRelay, add } = createRelayFixture('quick');
+    const relay = startRelay();
+    await clock.advance(10);
+    for (let n = 0; n < 600; n += 1) await add(String(n), { key: 'busy' });
+    await add('other', { key: 'other' });
+    relay.onCommit();
+    await clock.advance(25);
+    expect([sent, counts.quickRounds]).toEqual([['0', 'other'], 1]);
+  });
+
+  it('fails a quick round after 10 s of silence, and recovers with a full round', async () => {
+    const { clock, table, sent, counts, startRelay, add } = createRelayFixture('quick');
+    const relay = startRelay((work) =>
+      table.round(work).then((result) => (counts.rounds === 2 ? new Promise(() => undefined) : result)),
+    );
+    await clock.advance(10);
+    await add('a');
+    relay.onCommit();
+    await clock.advance(10_000);
+    expect(relay.failure).toContain('does not respond');
+    await clock.advance(1_000);
+    expect([relay.failure, sent, counts.quickRounds]).toEqual([undefined, ['a'], 1]);
   });
 });
 
