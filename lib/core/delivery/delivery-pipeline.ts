@@ -96,6 +96,16 @@ export class DeliveryPipeline {
     return this.table.listHere().filter(({ state }) => state === 'queued').length;
   }
 
+  /**
+   * Whether an ack may wait a few milliseconds to share a socket write. If a crash loses it, the record of `inbox` or `version`
+   * skips the redelivery. A test's clock could jump past the ack wait meanwhile.
+   */
+  mayDelayAck(): boolean {
+    const { clock, options } = this.setup;
+    const isRecorded = (options.inbox ?? options.version) !== undefined;
+    return isRecorded && clock.realTime === undefined && this.scheduler.isStocked();
+  }
+
   /** See `Scheduler.demand()`. */
   demand(): number {
     return this.scheduler.demand();

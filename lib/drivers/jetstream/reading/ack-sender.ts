@@ -44,7 +44,7 @@ export class AckSender implements MessageAcks {
     if (this.request.singleActive === true || (message.redelivered && this.confirmations.isIdle))
       this.confirmations.ack(message);
     else if (wire === undefined) return this.respond(message, ackText);
-    else wire.ack(message);
+    else wire.ack(message, this.request.mayDelayAck?.() === true);
     this.requests.settled(message);
     return true;
   }

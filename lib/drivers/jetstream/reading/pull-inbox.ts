@@ -64,6 +64,8 @@ export class PullInbox {
 
   private async drain(inbox: NatsSubscription): Promise<void> {
     if (this.request.queueGroup === undefined) await this.waitUntilIdle();
+    // The drain's round trip then also confirms the acks that were waiting.
+    this.host.wire()?.flush();
     await inbox.drain();
   }
 

@@ -75,7 +75,48 @@ it('a handler asks for an event per free slot, and for as many as it has finishe
   await finishAfter(harness, 10);
   demands.push(harness.pipeline.demand());
   await harness.clock.advance(2_000);
-  expect([...demands, harness.pipeline.demand()]).toEqual([2, -1, 3, 1]);
+  expect([...demands, harness.pipeline.demand()]).toEqual([2, 0, 3, 1]);
+});
+
+describe('a handler that has fetched nine events in advance', () => {
+  async function prefetch(options = {}) {
+    const harness = new JetStreamHarness({ ...group, concurrency: 1, maxInFlight: 10, ...options });
+    harness.pipeline.demand();
+    await arriveAll(harness, 30);
+    for (let count = 0; count < 20; count += 1) await harness.lastRun().succeed();
+    return harness;
+  }
+
+  it('asks for more once a third of them have started', async () => {
+    const harness = await prefetch();
+    while (harness.pipeline.demand() === 0) await harness.lastRun().succeed();
+    expect(harness.pipeline.waitingCount()).toBe(6);
+  });
+
+  it('asks for more at once if a retry queues', async () => {
+    const harness = await prefetch();
+    await harness.lastRun().fail(new LaterFailure(1));
+    expect(harness.pipeline.demand()).toBe(0);
+    await harness.clock.advance(1);
+    expect(harness.pipeline.demand()).toBeGreaterThan(0);
+  });
+
+  it.each([
+    [{ inbox: { id: 'header' } }, true],
+    [{ version: { stream: 'orders', key: String, version: Number } }, true],
+    [{}, false],
+  ])('with %o, may delay its acks until it is paused: %s', async (options, mayDelay) => {
+    const { pipeline } = await prefetch(options);
+    expect(pipeline.mayDelayAck()).toBe(mayDelay);
+    pipeline.pause();
+    expect(pipeline.mayDelayAck()).toBe(false);
+  });
+
+  it("delays no ack on the test harness's clock", async () => {
+    const { pipeline, clock } = await prefetch({ inbox: { id: 'header' } });
+    Object.assign(clock, { realTime: new FakeClock() });
+    expect(pipeline.mayDelayAck()).toBe(false);
+  });
 });
 
 it('a handler asks for no event in advance after a long run', async () => {
