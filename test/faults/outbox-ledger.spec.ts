@@ -8,6 +8,7 @@ import type { Contract } from '../support/contract.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
+import { describeWithPgBouncer, startPgBouncer } from '../support/postgres/pgbouncer.js';
 import { query, startReplicatedPostgres } from '../support/postgres/replicated-postgres.js';
 import { bundleProgram } from '../support/processes/bundle.js';
 import { rounds } from '../support/scope.js';
@@ -41,7 +42,7 @@ interface Database {
 }
 
 describe('PostgresEventStore', () => {
-  keepsTheLedger(async () => {
+  const openPostgres = async (): Promise<Database> => {
     const postgres = await startReplicatedPostgres();
     let url = postgres.primaryUrl;
     await query(url, 'CREATE SCHEMA shop; CREATE TABLE shop.ledger (key text PRIMARY KEY, ids text[])');
@@ -62,7 +63,15 @@ describe('PostgresEventStore', () => {
           (await query(postgres.primaryUrl, 'TABLE shop.ledger')).flatMap(({ ids }) => ids),
       },
     };
-  });
+  };
+  keepsTheLedger(openPostgres);
+  if (peer !== undefined)
+    describeWithPgBouncer('through PgBouncer', () =>
+      keepsTheLedger(async () => {
+        const database = await openPostgres();
+        return { ...database, url: await startPgBouncer(database.url) };
+      }),
+    );
 });
 
 describeWithMongo('MongoEventStore', () => {
