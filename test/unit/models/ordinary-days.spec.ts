@@ -140,3 +140,12 @@ it('on JetStream, an instance that is added while long jobs wait runs some of th
   const { timeline } = await simulateDay(1, true, { latencyMs: 1, hasLane: false, ...day });
   expect(timeline.filter((line) => line.includes('pod-2 starts')).length).toBeGreaterThanOrEqual(4);
 });
+
+it('on JetStream, instances that fetch in batches and delay their acks share a backlog evenly', async () => {
+  const episodes = [{ type: 'burst', atMs: 0, count: 600, keys: 50, gapMs: 0 }];
+  const plan = { latencyMs: 1, hasLane: false, instances: 3, runMs: 50, connections: 2, episodes };
+  const { timeline, violations } = await simulateDay(1, true, plan);
+  const shares = [1, 2, 3].map((pod) => timeline.filter((line) => line.includes(`pod-${pod} starts`)).length);
+  expect(violations).toEqual({});
+  expect(Math.min(...shares)).toBeGreaterThanOrEqual(180);
+});
