@@ -1,10 +1,10 @@
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
 import { publish } from './harness/published.mjs';
-import { describeMachine, formatProfile, formatTables, formatVerdicts } from './harness/report.mjs';
+import { describeMachine, formatControlTable, formatProfile, formatTables, formatVerdicts } from './harness/report.mjs';
 import { defaultMinutes, defaultSeconds, runCase } from './harness/run-case.mjs';
 
 const usage = `Usage: npm run bench -- [NAME...] [options]
@@ -16,6 +16,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --quick       a tenth of the events and one round: shows that the cases run, not how fast
   --rounds N    run exactly N rounds per case
   --minutes N   start no case after this time (default ${defaultMinutes}); more also extends the timeout of each case
+  --control DIR also run this built checkout, such as the last release, in the same rounds
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json
@@ -43,7 +44,7 @@ async function main() {
   const { results } =
     options.from === undefined ? await runCases(cases, options) : JSON.parse(readFileSync(options.from, 'utf8'));
   const tables = await formatTables(results);
-  console.log(`\n${tables}\n${formatVerdicts(results).join('\n')}`);
+  console.log(`\n${tables}\n${await formatControlTable(results)}${formatVerdicts(results).join('\n')}`);
   console.log(`\n${(performance.now() / 1_000).toFixed(0)} s in total`);
   if (options.write) await publish(allCases, results);
   if (results.some(({ errors }) => errors.length > 0)) process.exitCode = 1;
@@ -81,7 +82,7 @@ async function runCases(cases, options) {
 
 function parseOptions() {
   const flags = ['list', 'quick', 'profile', 'write', 'help'].map((name) => [name, { type: 'boolean' }]);
-  const texts = ['except', 'rounds', 'minutes', 'json', 'from'].map((name) => [name, { type: 'string' }]);
+  const texts = ['except', 'rounds', 'minutes', 'control', 'json', 'from'].map((name) => [name, { type: 'string' }]);
   const { values, positionals } = parseArgs({
     options: Object.fromEntries([...flags, ...texts]),
     allowPositionals: true,
@@ -91,6 +92,8 @@ function parseOptions() {
   if (rounds !== undefined && !(Number.isInteger(rounds) && rounds > 0))
     throw new Error(`--rounds must be a positive integer, got "${values.rounds}"`);
   if (!(minutes > 0)) throw new Error(`--minutes must be a positive number, got "${values.minutes}"`);
+  if (values.control !== undefined && !['dist', 'node_modules'].every((name) => existsSync(join(values.control, name))))
+    throw new Error(`--control must be a built checkout, got "${values.control}": run npm ci and npm run build there`);
   if (values.write && (values.quick || values.profile))
     throw new Error('--write publishes the results, which --quick and --profile distort: leave them out');
   return { ...values, rounds, minutes, names: positionals };

@@ -36,6 +36,7 @@ export default ['stan', 'jetstream'].flatMap((kind) =>
     timeoutSeconds: 600,
     seconds: 45,
     onlyByName: kind === 'stan' || fullCount > 50_000,
+    control: false,
     async setup(env) {
       const broker = await env.broker(kind);
       const count = env.count(fullCount);

@@ -37,6 +37,7 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     seconds: 28,
     // The whole-service cases cover the same transaction.
     onlyByName: true,
+    control: false,
     setup: ingestBursts(kind, { [own]: 'inbox', 'raw consumer': 'rawInbox' }),
   },
 ]);

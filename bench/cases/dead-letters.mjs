@@ -20,6 +20,7 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     seconds: 20,
     onlyByName: kind === 'stan',
     timeoutSeconds: 240,
+    control: false,
     async setup(env) {
       const { fill, run } = await startQueues(env, kind);
       const [large, small] = [await fill(env.count(50_000)), await fill(10)];
@@ -43,6 +44,7 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     seconds: 14,
     onlyByName: kind === 'stan',
     timeoutSeconds: 240,
+    control: false,
     async setup(env) {
       const { broker, fill, run } = await startQueues(env, kind);
       const { queue } = await fill(env.count(50_000));

@@ -15,6 +15,7 @@ export default ['memory', 'file'].map((store) => ({
     { metric: 'delivered/s', baseline, atLeast: 0.75 },
   ],
   seconds: 7,
+  control: false,
   async setup(env) {
     const [embedded, real] = [await env.broker('embedded', { store }), await env.broker('stan', { store })];
     return async (contestant) => {

@@ -17,6 +17,7 @@ export default ['stan', 'jetstream'].map((kind) => ({
   warmUp: false,
   inBackground: true,
   timeoutSeconds: 360,
+  control: false,
   async setup(env) {
     const broker = await env.broker(kind);
     await env.call('service', 'idle', 'start', { broker: broker.address, handlerCount });

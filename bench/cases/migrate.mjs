@@ -15,6 +15,7 @@ export default [100_000, 500_000].map((fullCount) => ({
   rounds: 1,
   seconds: fullCount / 35_000,
   warmUp: false,
+  control: false,
   async setup(env) {
     const [source, target] = [await env.broker('stan'), await env.broker('jetstream')];
     const count = env.count(fullCount);

@@ -14,6 +14,7 @@ export default [
     name: 'stan/start',
     title: 'process start to first event',
     rows: [{ metric: 'ms', baseline: 'Nest on TCP', atMost: 1.2 }],
+    control: false,
     async setup(env) {
       const [broker, program] = await Promise.all([env.broker('stan'), installApp()]);
       const subject = await broker.fill(1, {});

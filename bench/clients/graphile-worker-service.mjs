@@ -1,5 +1,7 @@
 // The services of workers/service.mjs on graphile-worker. A job is completed after its handler's commit, so an inbox row makes it
 // take effect once.
+import { setImmediate } from 'node:timers/promises';
+
 import pg from 'pg';
 
 import { createInbox, insertNewOrders } from './database.mjs';
@@ -20,6 +22,7 @@ export function analyze(db, schema) {
   return db.pool.query(`ANALYZE ${schema}_queue._private_jobs`);
 }
 
+/** With `collect`, each job holds one order, and the running jobs share their transactions. */
 export async function startOrders({ db, database, schema, accept, settings }) {
   const addJob = (tx, task, payload) =>
     tx.query(`SELECT id FROM ${schema}_queue.add_job($1, $2)`, [task, JSON.stringify(payload)]);
@@ -30,7 +33,8 @@ export async function startOrders({ db, database, schema, accept, settings }) {
       await db.insertOrder(tx, payload);
       await addJob(tx, 'ship', accept(payload));
     });
-  const stop = await start(database, schema, settings, { order });
+  const task = settings.collect === undefined ? order : collectBatches(order, settings.collect);
+  const stop = await start(database, schema, settings, { order: task });
   return { stop, send: (payload) => addJob(db.pool, 'order', payload) };
 }
 
@@ -51,6 +55,29 @@ async function start(database, schema, { concurrentJobs, localQueueSize, complet
   const options = { pgPool, schema: `${schema}_queue`, taskList, logger, noHandleSignals: true };
   const runner = await run({ ...options, parsedCronItems: [], preset: { worker } });
   return () => runner.stop().then(() => pgPool.end());
+}
+
+/** Returns a task that ends when its payload has been written, as `StanBatch.add()` does. */
+function collectBatches(write, { maxSize, concurrency }) {
+  const waiting = [];
+  let writerCount = 0;
+  const writeWaiting = async () => {
+    writerCount += 1;
+    // The jobs of one fetch start in the same turn of the event loop.
+    await setImmediate();
+    while (waiting.length > 0) {
+      const batch = waiting.splice(0, maxSize);
+      const written = write(batch.map(({ payload }) => payload)).then(() => undefined);
+      for (const { resolve } of batch) resolve(written);
+      await Promise.allSettled([written]);
+    }
+    writerCount -= 1;
+  };
+  return (payload) =>
+    new Promise((resolve) => {
+      waiting.push({ payload, resolve });
+      if (writerCount < concurrency) void writeWaiting();
+    });
 }
 
 function addJobs(tx, schema, identifier, payloads) {

@@ -1,15 +1,18 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { chmodSync, cpSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 
-import { startBroker, startDelayProxy, startMongoDb, startPostgres, startRedis } from './servers.mjs';
+import { root, startBroker, startDelayProxy, startMongoDb, startPostgres, startRedis } from './servers.mjs';
 
 /** The servers, processes and folders of one case. Everything is removed when the case ends, or when the process exits. */
 export class Environment {
   isClosed = false;
+  /** While it is set, `call()` uses separate processes, which load the checkout of `--control`. */
+  isControl = false;
   #options;
+  #controlRoot;
   #cleanups = [];
   #children = new Set();
   #folders = [];
@@ -48,11 +51,15 @@ export class Environment {
 
   /** Calls an export of `bench/workers/<file>.mjs` in the contestant's process, which lives until the case ends. */
   async call(contestant, file, operation, args = {}) {
-    const key = `${file} ${contestant}`;
+    const key = this.#getKey(contestant, file);
     if (!this.#workers.has(key)) {
       const execArgv = ['--expose-gc'];
       const env = { ...process.env, ...(this.#options.profile && { BENCH_PROFILE: '1' }) };
-      this.#workers.set(key, this.track(fork(join(import.meta.dirname, 'worker.mjs'), [file], { execArgv, env })));
+      const folder = this.isControl ? (this.#controlRoot ??= this.#linkControl()) : root;
+      this.#workers.set(
+        key,
+        this.track(fork(join(folder, 'bench', 'harness', 'worker.mjs'), [file], { execArgv, env })),
+      );
     }
     const worker = this.#workers.get(key);
     return new Promise((resolve, reject) => {
@@ -68,7 +75,7 @@ export class Environment {
 
   /** Sends SIGKILL to a contestant's process. The next `call()` starts a new one. */
   async killWorker(contestant, file) {
-    const key = `${file} ${contestant}`;
+    const key = this.#getKey(contestant, file);
     await kill(this.#workers.get(key));
     this.#workers.delete(key);
   }
@@ -104,6 +111,21 @@ export class Environment {
     await Promise.all([...this.#children].map(kill));
     this.#removeAll();
     process.off('exit', this.#removeAll);
+  }
+
+  #getKey(contestant, file) {
+    return `${file} ${contestant}${this.isControl ? ' (control)' : ''}`;
+  }
+
+  /** Returns a folder with the workers of this checkout, and the package and dependencies of the control. */
+  #linkControl() {
+    const folder = this.folder();
+    for (const name of ['clients', 'harness', 'workers'])
+      cpSync(join(root, 'bench', name), join(folder, 'bench', name), { recursive: true });
+    symlinkSync(join(root, 'bench', 'other-transports'), join(folder, 'bench', 'other-transports'));
+    for (const name of ['package.json', 'dist', 'node_modules'])
+      symlinkSync(resolvePath(this.#options.control, name), join(folder, name));
+    return folder;
   }
 
   #removeAll = () => {

@@ -19,6 +19,7 @@ const headlines = [
   ['… p99 latency under load', 'p99Ms', 'job-queues/loopback/per-job', 'jetstream/service/loopback/pg-default'],
   ['… latency when idle', 'p50Ms', 'job-queues/idle-latency'],
   ['batches of 100: events/s', 'perSecond', 'job-queues/loopback/batched'],
+  ['… if the queue gets single jobs too', 'perSecond', 'job-queues/loopback/self-batched'],
 ];
 
 const table = /(?<=## Performance\n\n[^|]*)(\|.*\n)+/;

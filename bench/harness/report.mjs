@@ -13,6 +13,11 @@ const units = {
   nodeCpuMicros: 'Node CPU µs/event',
   totalCpuMicros: 'total CPU µs/event',
   roundTrips: 'round trips/event',
+  databaseWrites: 'socket writes to Postgres/event',
+  brokerWrites: 'socket writes to the broker/event',
+  pullRequests: 'pull requests/event',
+  timers: 'timers/event',
+  promises: 'promises/event',
   p50Ms: 'ms, p50',
   p99Ms: 'ms, p99',
   maxMs: 'ms, longest',
@@ -28,6 +33,7 @@ const headings = {
   'job-queues': 'Whole service with default options, against job queues on Postgres',
   'jetstream/service': 'Whole service on JetStream',
   'stan/service': 'Whole service on NATS Streaming',
+  counts: 'Counts per event of the whole service',
   stan: 'NATS Streaming',
   jetstream: 'JetStream',
   embedded: 'Embedded broker',
@@ -67,13 +73,29 @@ function formatMachines(results) {
 function formatRows({ title, rows, skipped }) {
   if (skipped !== undefined) return `| ${title} (skipped: ${skipped}) | | | | | |`;
   return rows.map((row, index) => {
-    const { metric, value, baseline, baseValue, figure, min, max } = row;
-    const range = min === undefined ? '' : ` (${formatNumber(min)}–${formatNumber(max)})`;
-    const comparison =
-      baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatNumber(figure) + range];
+    const { metric, value, baseline, baseValue } = row;
+    const comparison = baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatFigure(row)];
     const cells = [index === 0 ? title : '', units[metric] ?? metric, formatNumber(value), ...comparison];
     return `| ${cells.join(' | ')} |`;
   });
+}
+
+function formatFigure({ figure, min, max }) {
+  return formatNumber(figure) + (min === undefined ? '' : ` (${formatNumber(min)}–${formatNumber(max)})`);
+}
+
+/** The figures of this checkout beside those of `--control`, or nothing without one. The table is not published. */
+export async function formatControlTable(results) {
+  const rows = results.flatMap(({ name, rows }) => rows.map((row) => ({ name, ...row })));
+  const lines = rows
+    .filter(({ control }) => control !== undefined)
+    .map((row) => {
+      const figures = [row.control, row, row.change].map(formatFigure);
+      return `| ${[row.name, units[row.metric] ?? row.metric, row.baseline ?? '', ...figures].join(' | ')} |`;
+    });
+  if (lines.length === 0) return '';
+  const header = ['| case | unit | divided by | control | this checkout | this ÷ control |', '|-|-|-|-:|-:|-:|'];
+  return `${await format(['### Against the control', '', ...header, ...lines].join('\n'), { parser: 'markdown' })}\n`;
 }
 
 /** One line per floor, and then one per aim. Only a missed floor means a regression. */
@@ -84,11 +106,12 @@ export function formatVerdicts(results) {
   return [...floors, ...aims];
 }
 
-function formatVerdict({ name, metric, baseline, figure, rounds }, kind, bounds, [within, outside]) {
+function formatVerdict({ name, metric, baseline, figure, rounds, control }, kind, bounds, [within, outside]) {
   const { atLeast = -Infinity, atMost = Infinity } = bounds;
   const verdict = figure === undefined ? 'not run' : figure >= atLeast && figure <= atMost ? within : outside;
   const measured = `${formatNumber(figure)}${baseline === undefined ? '' : ` × ${baseline}`}`;
-  const details = `${kind} ${formatBounds(bounds)}, rounds: ${rounds}`;
+  const ofControl = control === undefined ? '' : `, control: ${formatNumber(control.figure)}`;
+  const details = `${kind} ${formatBounds(bounds)}, rounds: ${rounds}${ofControl}`;
   return `${verdict.padEnd(7)} ${name}, ${units[metric] ?? metric}: ${measured} (${details})`;
 }
 
@@ -99,7 +122,7 @@ function formatBounds({ atLeast, atMost }) {
 
 export function formatNumber(value) {
   if (value === undefined) return '–';
-  const digits = Number.isInteger(value) || value >= 100 ? 0 : value >= 10 ? 1 : 2;
+  const digits = Number.isInteger(value) || value >= 100 ? 0 : value >= 10 ? 1 : value >= 0.1 ? 2 : 3;
   return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits });
 }
 

@@ -3,6 +3,9 @@ import { Environment } from './environment.mjs';
 /** The contestant that every row is about. */
 export const own = 'nestjs-stan';
 
+/** The same contestant, with the checkout of `--control`. */
+const control = 'control';
+
 export const defaultMinutes = 40;
 
 export const defaultSeconds = 11;
@@ -14,9 +17,12 @@ const maxRounds = 25;
  */
 export async function runCase(benchCase, options) {
   const { name, title, rows } = benchCase;
-  const timeoutSeconds = (benchCase.timeoutSeconds ?? 90) * Math.max(1, options.minutes / defaultMinutes);
+  const hasControl = options.control !== undefined && benchCase.control !== false;
+  const timeoutSeconds =
+    (benchCase.timeoutSeconds ?? 90) * Math.max(hasControl ? 2 : 1, options.minutes / defaultMinutes);
   const startedAt = performance.now();
   const contestants = new Set([own, ...rows.flatMap(({ baseline }) => baseline ?? [])]);
+  if (hasControl) contestants.add(control);
   const samples = new Map([...contestants].map((contestant) => [contestant, []]));
   const errors = [];
   const env = new Environment(options);
@@ -61,7 +67,8 @@ async function runRounds(benchCase, env, options, { samples, errors }) {
     for (const contestant of contestants) {
       if (env.isClosed) return;
       try {
-        const sample = await run(contestant);
+        env.isControl = contestant === control;
+        const sample = await run(env.isControl ? own : contestant);
         if (round >= 0) samples.get(contestant).push(sample);
       } catch (error) {
         errors.push(`${contestant}: ${error.message}`);
@@ -75,14 +82,26 @@ async function runRounds(benchCase, env, options, { samples, errors }) {
   }
 }
 
-/** Ratios are taken within each round, because a slow period of the machine then affects both contestants. */
 function summarize(row, samples) {
   const { metric, baseline } = row;
-  const [values, baseValues] = [own, baseline].map((name) => samples.get(name)?.map((sample) => sample[metric]) ?? []);
+  return {
+    ...row,
+    ...compare(samples, metric, own, baseline),
+    ...(samples.has(control) && {
+      control: compare(samples, metric, control, baseline),
+      change: compare(samples, metric, own, control),
+    }),
+  };
+}
+
+/** Ratios are taken within each round, because a slow period of the machine then affects both contestants. */
+function compare(samples, metric, contestant, baseline) {
+  const [values, baseValues] = [contestant, baseline].map(
+    (name) => samples.get(name)?.map((sample) => sample[metric]) ?? [],
+  );
   const ratios = values.map((value, round) => value / baseValues[round]).filter(Number.isFinite);
   const judged = baseline === undefined ? values : ratios;
   return {
-    ...row,
     value: median(values),
     baseValue: median(baseValues),
     figure: median(judged),

@@ -5,7 +5,8 @@ import { uniqueName } from './meter.mjs';
  * Returns the `setup` of a case that runs workers/service.mjs. Each contestant has two processes: the service and its consumer.
  * @param contestants for each name, its `implementation`, its database `library`, the `size` of the measured part in events, and
  *   the `settings` of a job queue
- * @param options `gapMs` sends the measured events one at a time instead of as a backlog; `store` is that of the broker
+ * @param options `gapMs` sends the measured events one at a time instead of as a backlog; `store` is that of the broker;
+ *   `isCounted` adds the metrics of counter.mjs
  */
 export function runService(kind, contestants, { isRemote = false, store, ...options } = {}) {
   return async (env) => {
@@ -49,7 +50,7 @@ export function runService(kind, contestants, { isRemote = false, store, ...opti
       return {
         ...service,
         ...consumer,
-        roundTrips,
+        ...(isRemote && { roundTrips }),
         nodeCpuMicros,
         totalCpuMicros: nodeCpuMicros + service.databaseCpuMicros + service.serverCpuMicros,
         perSecond: ((count - warmCount) * 1_000) / (consumer.lastAtMs - service.firstAtMs),

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { openDatabase } from '../clients/database.mjs';
 import { createOrder } from '../clients/orders.mjs';
+import { startCounter } from '../harness/counter.mjs';
 import { getRetainedBytes, getTreeCpuMicros, startMeter } from '../harness/meter.mjs';
 
 const modules = {
@@ -32,14 +33,15 @@ export async function prepare({ implementation, library, backlogCount, ...setup 
  * are not measured: they open the connections and fill the caches of Postgres.
  */
 export async function serve({ implementation, count, warmCount, backlogCount, gapMs, samplesMemory, ...setup }) {
-  const { database, brokerPid, schema } = setup;
+  const { database, broker, brokerPid, schema, isCounted } = setup;
   const readServerMicros = () => [database.pid, brokerPid].map((pid) => (pid ? getTreeCpuMicros(pid) : 0));
-  let [handled, peakBytes, firstAtMs, serverMicros, stopMeter] = [0, 0];
+  let [handled, peakBytes, firstAtMs, serverMicros, stopMeter, stopCounter] = [0, 0];
   /** Returns the event that announces an order. */
   const accept = ({ id, index, customer }) => {
     if (handled === warmCount) {
       serverMicros = readServerMicros();
       stopMeter = startMeter();
+      if (isCounted) stopCounter = startCounter({ databaseUrl: database.url, brokerUrl: broker.url });
       firstAtMs = getSystemMs();
     }
     // Autovacuum comes too late for a round. With statistics that lack the second queue, pg-boss is several times slower.
@@ -52,11 +54,12 @@ export async function serve({ implementation, count, warmCount, backlogCount, ga
   const { stop, send } = await startOrders({ ...setup, db, accept, isBatched: implementation === 'batch' });
   measureService = () => {
     const measured = count - warmCount;
+    const counts = stopCounter?.(measured);
     const { cpuMicros, profile } = stopMeter(measured);
     const [databaseCpuMicros, serverCpuMicros] = readServerMicros().map(
       (now, at) => (now - serverMicros[at]) / measured,
     );
-    return { firstAtMs, cpuMicros, databaseCpuMicros, serverCpuMicros, profile, megabytes: peakBytes / 1e6 };
+    return { firstAtMs, cpuMicros, databaseCpuMicros, serverCpuMicros, profile, megabytes: peakBytes / 1e6, ...counts };
   };
   closeProcess = async () => {
     await stop();
