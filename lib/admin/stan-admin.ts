@@ -13,7 +13,7 @@ import { ThroughputMonitor } from './activity/throughput.js';
 import type { StanAdminRunning, Throughput, ThroughputQuery } from './api/activity.js';
 import type { ActionResult } from './api/common.js';
 import type { StanAdminDeadLetters } from './api/dead-letters.js';
-import type { EventPage, EventQuery } from './api/events.js';
+import type { EventPage, EventQuery, EventSearchQuery, EventSearchResult } from './api/events.js';
 import type { ForgetRequest, ForgetResult } from './api/forget.js';
 import type { StanAdminOptions } from './api/options.js';
 import type {
@@ -30,7 +30,8 @@ import type { StanAdminDelayed, StanAdminOutbox, StanAdminParked } from './api/w
 import { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
 import { DeadLetters } from './dead-letters/dead-letters.js';
 import { Doctor } from './doctor/doctor.js';
-import { EventSearch } from './events/find-events.js';
+import { findEvents } from './events/find-events.js';
+import { searchSubjects } from './events/search-subjects.js';
 import { forget } from './forget.js';
 import { pause, resume } from './pauses/change-pause.js';
 import { listPauses } from './pauses/list-pauses.js';
@@ -96,8 +97,13 @@ export class StanAdmin {
   }
 
   /** Finds events in every source, with their state at each service. */
-  async events(query: EventQuery): Promise<EventPage> {
-    return new EventSearch(this.context, this.indexes, query).run();
+  events(query: EventQuery): Promise<EventPage> {
+    return findEvents(this.context, this.indexes, query);
+  }
+
+  /** Like `events()`, on several subjects or all of them. It reads the newest events of each, for 30 s at most. */
+  search(query: EventSearchQuery): Promise<EventSearchResult> {
+    return searchSubjects(this.context, this.indexes, query);
   }
 
   /** Stops all instances of a service, or one of its groups, from handling a subject. Running handlers finish. */

@@ -47,6 +47,29 @@ export interface EventPage extends Page<FoundEvent> {
 }
 
 /**
+ * Selects events of several subjects by exactly one of `id`, `key` and `where`.
+ * @publicApi
+ */
+export interface EventSearchQuery extends Pick<EventQuery, 'id' | 'key' | 'where' | 'sinceMs' | 'queue' | 'entity'> {
+  /** If omitted or empty: all subjects, except those that the package uses internally. */
+  readonly subjects?: readonly string[] | undefined;
+  /**
+   * The maximum number of stored events to return. The newest are kept.
+   * @defaultValue 100
+   */
+  readonly limit?: number | undefined;
+}
+
+/**
+ * The matches on several subjects. `items` are in time order, and `warnings` say what was left out.
+ * @publicApi
+ */
+export interface EventSearchResult extends Omit<EventPage, 'next'> {
+  /** The subjects that were searched. A wildcard stream is listed by its pattern. */
+  readonly subjects: readonly string[];
+}
+
+/**
  * A stored event and its state at each service.
  * @publicApi
  */

@@ -14,16 +14,16 @@ export class EventMatcher {
 
   /** @throws InvalidOptionError unless the query selects in exactly one way */
   constructor(
-    { id, key, where, sequence, order }: EventQuery,
+    { id, key, where, sequence, order }: Omit<EventQuery, 'subject'>,
     private readonly view: EventView,
+    method: 'events' | 'search' = 'events',
   ) {
-    const owner = 'StanAdmin.events()';
+    const owner = `StanAdmin.${method}()`;
+    const selectors = method === 'events' ? 'id, key, where and sequence' : 'id, key and where';
     const given = Object.entries({ id, key, where, sequence }).filter(([, value]) => value !== undefined);
     this.matchesAll = given.length === 0 && order === 'newest';
     if (given.length !== 1 && !this.matchesAll)
-      throw new InvalidOptionError('query', 'exactly one of id, key, where and sequence', Object.fromEntries(given), {
-        owner,
-      });
+      throw new InvalidOptionError('query', `exactly one of ${selectors}`, Object.fromEntries(given), { owner });
     const [, path = 'id', value = id] = fieldQuery.exec(where ?? '') ?? [];
     if (where !== undefined && value === undefined)
       throw new InvalidOptionError('where', 'field=value', where, { owner });

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { EventPage } from '../../admin/api/events.js';
+import type { EventPage, EventSearchResult } from '../../admin/api/events.js';
 import { Empty, handleSubmit, Loaded, Tag, Unavailable } from './components.js';
 import type { Tone } from './components.js';
 import { capitalize, formatBytes, formatCount, formatList, formatTime } from './format.js';
@@ -18,6 +18,7 @@ const selectors = {
 } as const;
 
 type Selector = keyof typeof selectors;
+type Result = EventPage & Partial<EventSearchResult>;
 
 const periods = { '': 'Any time', '1h': 'The last hour', '1d': 'The last day', '7d': 'The last week' };
 
@@ -27,10 +28,17 @@ export function FindScreen({ filters }: { filters: Filters }): VNode {
   const { subject, since, cursor } = filters;
   const selector = names.find((name) => filters[name] !== undefined) ?? 'id';
   const query = { subject, [selector]: filters[selector], since };
-  const isComplete = subject !== undefined && filters[selector] !== undefined;
-  const result = useResource<EventPage>(
-    isComplete ? 'events' : undefined,
-    { ...query, order: 'newest', cursor, limit: 20 },
+  // A subject may contain a comma, but no space.
+  const subjects = subject?.split(/,?\s+/).filter(Boolean) ?? [];
+  const isComplete = filters[selector] !== undefined;
+  const lacksSubject = selector === 'sequence' && subjects.length !== 1;
+  const [route, scope] =
+    subjects.length === 1
+      ? (['events', { subject: subjects[0], order: 'newest', cursor, limit: 20 }] as const)
+      : (['search', { subject: undefined, subjects: subjects.join(' ') }] as const);
+  const result = useResource<Result>(
+    isComplete && !lacksSubject ? route : undefined,
+    { ...query, ...scope },
     { polls: false },
   );
 
@@ -62,8 +70,8 @@ export function FindScreen({ filters }: { filters: Filters }): VNode {
       <h1>Find an event</h1>
       <form class="card pad row" role="search" onSubmit={search}>
         <label>
-          Subject
-          <input {...bind('subject')} class="wide mono" list="subjects" autocomplete="off" required />
+          Subjects
+          <input {...bind('subject')} class="wide mono" list="subjects" autocomplete="off" placeholder="All subjects" />
         </label>
         <datalist id="subjects">
           {[...new Set(overview.data?.subscriptions.map((row) => row.subject))].sort().map((name) => (
@@ -96,7 +104,9 @@ export function FindScreen({ filters }: { filters: Filters }): VNode {
         </label>
         <button class="primary">Find</button>
       </form>
-      {isComplete ? (
+      {lacksSubject ? (
+        <Empty title="A search by sequence needs exactly one subject">Each stream numbers its own events.</Empty>
+      ) : isComplete ? (
         <Loaded resource={result} name="The search result">
           {(page) => (
             <Results
@@ -109,6 +119,7 @@ export function FindScreen({ filters }: { filters: Filters }): VNode {
       ) : (
         <Empty title="Follow one event across services">
           See which services have handled it, which are failing on it, and whether it is still waiting to be published.
+          Separate several subjects with spaces, or leave the field empty to search them all.
         </Empty>
       )}
     </>
@@ -116,7 +127,7 @@ export function FindScreen({ filters }: { filters: Filters }): VNode {
 }
 
 interface ResultsProps {
-  page: EventPage;
+  page: Result;
   nextHref: string;
   /** The sequence of the dead letter whose link led here. */
   deadLetter: string | undefined;
@@ -124,12 +135,14 @@ interface ResultsProps {
 
 function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
   const { info } = useSession();
-  const { items, outbox, delayed, searched, unreadable, unavailable, warnings, next } = page;
+  const { items, outbox, delayed, searched, unreadable, unavailable, warnings, next, subjects } = page;
   const count = items.length + outbox.length + delayed.length;
   const isAvailable = (...sources: string[]): boolean => !unavailable.some(({ source }) => sources.includes(source));
   const sources = [
     // A lookup by sequence counts nothing as searched.
-    formatCount(Math.max(searched, items.length), 'stored event') + (unreadable > 0 ? ` (${unreadable} not JSON)` : ''),
+    formatCount(Math.max(searched, items.length), 'stored event') +
+      (subjects === undefined ? '' : ` on ${formatCount(subjects.length, 'subject')}`) +
+      (unreadable > 0 ? ` (${unreadable} not JSON)` : ''),
     ...(info.stores > 0 && isAvailable('store') ? ['the outbox'] : []),
     ...(info.driver === 'jetstream' && isAvailable('broker', 'delayed') ? ['delayed events'] : []),
   ];
@@ -141,7 +154,8 @@ function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
     <>
       <p class="dim small" role="status">
         {count === 0 ? 'No matches' : formatCount(count, 'match', 'matches')}
-        {isPartial && ' so far'}. Searched {formatList(sources)}.
+        {isPartial && ' so far'}
+        {subjects !== undefined && items.length > 1 && ', oldest first'}. Searched {formatList(sources)}.
       </p>
       <Unavailable sources={unavailable} />
       {warnings.map((warning) => (
@@ -155,18 +169,18 @@ function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
         </p>
       )}
       {items.map((event) => (
-        <FoundEventCard event={event} key={event.sequence} />
+        <FoundEventCard event={event} key={`${event.subject} ${event.sequence}`} />
       ))}
       {outbox.map((item) => (
         <Unpublished
           item={item}
           tone={item.state === 'refused' ? 'error' : 'waiting'}
           label={`In the outbox of ${item.service}`}
-          key={item.id}
+          key={`${item.subject} ${item.id}`}
         />
       ))}
       {delayed.map((item) => (
-        <Unpublished item={item} tone="waiting" label="Delayed" key={item.id} />
+        <Unpublished item={item} tone="waiting" label="Delayed" key={`${item.subject} ${item.id}`} />
       ))}
       {next !== undefined && (
         <p>

@@ -30,7 +30,10 @@ export function FoundEventCard({ event }: { event: FoundEvent }): VNode {
         {services.length === 0 ? (
           <Empty title="No subscriptions of this subject are known" />
         ) : (
-          <Table label={`Services of event ${sequence}`} columns={['Service', 'State', 'Details', '_Actions']}>
+          <Table
+            label={`Services of event ${sequence} of ${subject}`}
+            columns={['Service', 'State', 'Details', '_Actions']}
+          >
             {services.map((at, index) => (
               <ServiceRow event={event} at={at} key={index} />
             ))}

@@ -77,7 +77,7 @@ export class DashboardApi {
       throw invalidParameter('parameter "where": this dashboard does not show or search payloads');
     const key = JSON.stringify([route, input]);
     const read = async (): Promise<object> => limitTime<object>(reads[route](this.admin, input));
-    const isSearch = route === 'events' || (route === 'dead-letters' && 'q' in input);
+    const isSearch = route === 'events' || route === 'search' || (route === 'dead-letters' && 'q' in input);
     if (isSearch) return this.shared.get(key, 0, () => this.search(read));
     return this.shared.get(key, route === 'dead-letters/outcome' ? 0 : snapshotMs, read);
   }

@@ -69,6 +69,14 @@ export const text: Rule<string> = {
 /** A subject or, as JetStream handlers may have, a pattern with wildcards. */
 export const subject: Rule<string> = { ...is.pattern, expected: 'a subject such as "order.created"' };
 
+const maxSubjects = 100;
+
+export const subjects: Rule<string[]> = {
+  expected: `up to ${maxSubjects} subjects without wildcards, separated by spaces`,
+  accepts: (value) => Array.isArray(value) && value.length <= maxSubjects && value.every(is.subject.accepts),
+  convert: (given) => (typeof given === 'string' ? given.split(' ') : undefined),
+};
+
 export const oneOf: <const Value extends string>(...values: Value[]) => Rule<Value> = is.oneOf;
 
 export function wholeNumber(min: number, max?: number): Rule<number> {

@@ -7,6 +7,7 @@ import {
   readParameters,
   sequences,
   subject,
+  subjects,
   text,
   wholeNumber,
 } from './parameters.js';
@@ -38,6 +39,13 @@ export const reads = {
     if (given > 1 || (given === 0 && query.order !== 'newest'))
       throw invalidParameter('expected exactly one of the parameters "id", "key", "where" and "sequence"');
     return admin.events({ ...query, sinceMs: since });
+  },
+  search: (admin, input) => {
+    const optional = { subjects, id: text, key: text, where: text, since: duration, limit: paging.limit };
+    const { since, ...query } = readParameters(input, {}, optional);
+    if (['id', 'key', 'where'].filter((name) => name in query).length !== 1)
+      throw invalidParameter('expected exactly one of the parameters "id", "key" and "where"');
+    return admin.search({ ...query, sinceMs: since });
   },
   outbox: (admin, input) => admin.outbox.list(readParameters(input, {}, waiting)),
   parked: (admin, input) => admin.parked.list(readParameters(input, {}, waiting)),
