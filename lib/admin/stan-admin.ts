@@ -24,7 +24,7 @@ import type {
   PauseRequest,
   ResumeRequest,
 } from './api/overview.js';
-import type { StanAdminRetries } from './api/retries.js';
+import type { RedeliveryList, RedeliveryQuery, StanAdminRetries } from './api/retries.js';
 import type { StanAdminSchedules } from './api/schedules.js';
 import type { StanAdminDelayed, StanAdminOutbox, StanAdminParked } from './api/waiting.js';
 import { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
@@ -49,6 +49,7 @@ import { traceUrlRule } from './shared/trace-url.js';
 import { Delayed } from './waiting/delayed.js';
 import { Outbox } from './waiting/outbox.js';
 import { Parked } from './waiting/parked.js';
+import { listRedeliveries } from './waiting/redeliveries.js';
 import { Retries } from './waiting/retries.js';
 
 /**
@@ -104,6 +105,11 @@ export class StanAdmin {
   /** Like `events()`, on several subjects or all of them. It reads the newest events of each, for 30 s at most. */
   search(query: EventSearchQuery): Promise<EventSearchResult> {
     return searchSubjects(this.context, this.indexes, query);
+  }
+
+  /** The failed events that are not in `retries.list()`, as far as the running instances know them. Takes a second. */
+  redeliveries(query: RedeliveryQuery = {}): Promise<RedeliveryList> {
+    return listRedeliveries(this.context, query);
   }
 
   /** Stops all instances of a service, or one of its groups, from handling a subject. Running handlers finish. */

@@ -118,7 +118,7 @@ const commands: readonly CliCommand[] = [
   {
     name: 'retries',
     help: 'failed events that wait for a retry: list, retry, dead-letter',
-    run: async (argv, io) => (await import('./retries.js')).runRetries(argv, io),
+    run: async (argv, io) => (await import('./retries/run-retries.js')).runRetries(argv, io),
   },
   {
     name: 'schedules',

@@ -1,4 +1,5 @@
 import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.js';
+import type { FailingEventInfo } from './overview.js';
 
 /**
  * The failed events of handlers with `backoffMs` or `perKey`, until they are acked. Needs JetStream. The actions skip an
@@ -116,3 +117,23 @@ export interface RetryItem {
   /** Set if it becomes a dead letter at its next delivery. */
   readonly deadLetterBy?: string | undefined;
 }
+
+/** @publicApi */
+export type RedeliveryQuery = Pick<RetryQuery, 'service' | 'subject'>;
+
+/**
+ * The result of `StanAdmin.redeliveries()`.
+ * @publicApi
+ */
+export interface RedeliveryList {
+  /** By service, subject and sequence. */
+  readonly items: readonly RedeliveryItem[];
+  /** Where the list may be incomplete or outdated. */
+  readonly warnings: readonly string[];
+}
+
+/**
+ * A failing event without a retry record. The actions of `retries` do not apply to it.
+ * @publicApi
+ */
+export interface RedeliveryItem extends FailingEventInfo, Pick<RetryItem, 'service' | 'owner'> {}

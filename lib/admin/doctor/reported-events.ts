@@ -1,7 +1,7 @@
 // Matches the failing events that instances report with the server's subscriptions and retry records.
 import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
@@ -11,18 +11,22 @@ import type { SubscriptionRetries } from '../waiting/retry-counts.js';
 import { findHandler, toKey } from './snapshot.js';
 import type { Snapshot } from './snapshot.js';
 
+export interface FailureReports extends Pick<Snapshot, 'failing' | 'instances' | 'retries' | 'reportedAtMs'> {
+  readonly channels: readonly ChannelInfo[];
+}
+
 /** The events of a subscription that instances report. An instance does not learn that another has handled one since. */
-export function findReported({ failing = [] }: Snapshot, subscription: SubscriptionFacts): FailingEvent[] {
+export function findReported({ failing = [] }: FailureReports, subscription: SubscriptionFacts): FailingEvent[] {
   return failing.filter((event) => isSubscriptionFor(subscription, event) && !isAcked(subscription, event.sequence));
 }
 
-export function findSubscriptions({ channels }: Snapshot, event: FailingEvent): SubscriptionFacts[] {
+export function findSubscriptions({ channels }: FailureReports, event: FailingEvent): SubscriptionFacts[] {
   return channels.flatMap(({ subscriptions }) =>
     subscriptions.filter((subscription) => isSubscriptionFor(subscription, event)),
   );
 }
 
-export function isEventAcked(snapshot: Snapshot, event: FailingEvent): boolean {
+export function isEventAcked(snapshot: FailureReports, event: FailingEvent): boolean {
   const own = findSubscriptions(snapshot, event);
   return own.length > 0 && own.every((subscription) => isAcked(subscription, event.sequence));
 }
@@ -41,7 +45,7 @@ export function isInLongBackoff({ hasRecord, retryInMs = 0 }: Pick<FailingEvent,
  * The unacked events that have failed. Retry records give the exact number. Without them it is the sum over the instances,
  * which list only some of their events.
  */
-export function countFailing(snapshot: Snapshot, subscription: SubscriptionFacts): number {
+export function countFailing(snapshot: FailureReports, subscription: SubscriptionFacts): number {
   const listed = findReported(snapshot, subscription);
   const recorded = snapshot.retries?.get(toKey(subscription))?.count ?? 0;
   const counted = recorded > 0 || listed.length === 0 ? recorded : sumFailing(snapshot, subscription);
@@ -58,7 +62,7 @@ function sumFailing({ instances = [] }: Pick<Snapshot, 'instances'>, subscriptio
  */
 export async function readRetryCounts(
   session: Session,
-  snapshot: Snapshot,
+  snapshot: FailureReports,
 ): Promise<Pick<Snapshot, 'retries' | 'failing'>> {
   const rows = snapshot.channels
     .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))

@@ -121,7 +121,10 @@ function listInstances(subscription: SubscriptionFacts, running: Snapshot['insta
   });
 }
 
-function toFailingEventInfo(event: FailingEvent, { reportedAtMs = Date.now() }: Snapshot): FailingEventInfo {
+export function toFailingEventInfo(
+  event: FailingEvent,
+  { reportedAtMs = Date.now() }: Pick<Snapshot, 'reportedAtMs'>,
+): FailingEventInfo {
   const { subject, sequence, state = 'failing', error, deliveries, maxDeliveries, retryInMs, canDeadLetter } = event;
   // `toJSON()` returns null for a time that cannot be represented.
   const retryAt = (retryInMs === undefined ? null : new Date(reportedAtMs + retryInMs).toJSON()) ?? undefined;

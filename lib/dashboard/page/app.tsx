@@ -172,8 +172,8 @@ function countDeadLetters({ deadLetters, unavailable }: Overview): string | unde
 
 function countWaiting({ waiting, subscriptions, unavailable }: Overview): string | undefined {
   const isIncomplete = unavailable.some(({ source }) => ['broker', 'store', 'parked', 'delayed'].includes(source));
-  const retries = subscriptions.map(({ backoffMs, failing = 0 }) => (backoffMs === undefined ? 0 : failing));
-  return formatBadge([...Object.values(waiting), ...retries], isIncomplete);
+  const failed = subscriptions.map(({ failing = 0 }) => failing);
+  return formatBadge([...Object.values(waiting), ...failed], isIncomplete);
 }
 
 function formatBadge(counts: readonly number[], isIncomplete: boolean): string | undefined {

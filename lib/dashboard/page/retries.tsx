@@ -36,7 +36,7 @@ export function Retries({ filters }: { filters: Filters }): VNode {
     <>
       {total > 0 && <span class="count">{formatNumber(total) + (partial ? '+' : '')}</span>}
       {group === undefined ? (
-        'failed, and waiting for their next attempt'
+        'failed in a handler with backoffMs or perKey'
       ) : (
         <span>
           of one group · <a href={href('waiting', change({ group: undefined, by: undefined }))}>Show all</a>
@@ -88,7 +88,7 @@ export function Retries({ filters }: { filters: Filters }): VNode {
                   partial || next !== undefined
                     ? 'No match among the retries read so far'
                     : (service ?? subject ?? q ?? group ?? cursor) === undefined
-                      ? 'No events are waiting for a retry'
+                      ? 'No events are waiting in a backoff'
                       : 'No matching events'
                 }
               />

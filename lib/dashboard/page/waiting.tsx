@@ -6,6 +6,7 @@ import { formatAge, formatBytes, formatCount, formatDue, formatNumber, formatTim
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
 import { listQueues } from './queue.js';
+import { Redeliveries } from './redeliveries.js';
 import { Retries } from './retries.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
@@ -27,6 +28,7 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
         </form>
       </div>
       {info.driver === 'jetstream' && <Retries filters={filters} />}
+      <Redeliveries filters={filters} />
       <Section<OutboxItem>
         route="outbox"
         title="Outbox"

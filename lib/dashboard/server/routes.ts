@@ -52,6 +52,7 @@ export const reads = {
   retries: (admin, input) => admin.retries.list(readParameters(input, {}, { ...waiting, ...retryFilters })),
   'retries/groups': (admin, input) =>
     admin.retries.groups(readParameters(input, {}, { ...waiting, ...retryFilters, by: oneOf('error', 'key') })),
+  redeliveries: (admin, input) => admin.redeliveries(readParameters(input, {}, { service: text, subject })),
   running: (admin, input) => admin.running.list(readParameters(input, {}, waiting)),
   throughput: (admin, input) => admin.throughput({ sinceMs: readParameters(input, {}, { since: duration }).since }),
   schedules: (admin, input) => admin.schedules.list(readParameters(input, {}, waiting)),

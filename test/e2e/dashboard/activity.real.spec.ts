@@ -127,7 +127,7 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await page.goto(`${dashboard.url}#/waiting`);
     await press(page, 'Retry 25 events of webhook.due', 'Retry 25');
     await eventually(() => expect(handled).toHaveLength(26), patient);
-    await shows(retries, /No events are waiting for a retry/);
+    await shows(retries, /No events are waiting in a backoff/);
   });
 
   it('lists all jobs with their last result and next run, and runs one now', async () => {
