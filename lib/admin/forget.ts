@@ -20,6 +20,7 @@ import type { Target } from './shared/service-directory.js';
 import * as is from './shared/arguments.js';
 import { readLast } from './shared/channel-reader.js';
 import type { AdminContext } from './shared/context.js';
+import { logGroups } from './shared/log-groups.js';
 import { readChannels, requireChannel } from './shared/session.js';
 import type { BrokerConnection, Session } from './shared/session.js';
 
@@ -63,6 +64,7 @@ export async function forget(context: AdminContext, request: ForgetRequest): Pro
   const plan = await planRemoval(session, wanted);
   await dropDeadLetterRequests(session, wanted);
   await removeDurables(session, plan.durables);
+  logGroups(session, 'removed', 'durable', plan.durables.map(getServiceName));
   // Last, because a service that kept its positions but lost its versions would park every later event.
   try {
     for (const store of withRecords ? stores : [])

@@ -124,11 +124,15 @@ async function discardSubject(
   isConfirmed: boolean,
   io: CliIo,
 ): Promise<void> {
-  const confirm: OutboxDiscardAllRequest['confirm'] = ({ waiting, refused, later }, services) => {
+  let owners: readonly string[] = [];
+  const confirm: OutboxDiscardAllRequest['confirm'] = async ({ waiting, refused, later }, services) => {
+    owners = services;
     const events = `${refused} refused, ${waiting} waiting and ${later} delayed events of ${services.join(', ')} on ${request.subject}`;
-    return askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
+    if (!isConfirmed)
+      await askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
   };
-  const { done } = await outbox.discardAll({ ...request, confirm: isConfirmed ? undefined : confirm });
+  const { done } = await outbox.discardAll({ ...request, confirm });
+  for (const service of owners) printMessage(io.stderr, `discarded events from the outbox of "${service}"`);
   printMessage(io.stdout, `discarded ${formatCount(done, 'event')} on ${request.subject}`);
 }
 

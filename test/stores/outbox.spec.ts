@@ -660,7 +660,11 @@ function worksEndToEnd(
       expect((await run(discard)).err).toContain('add --yes');
       expect((await run(discard, 'n')).err).toContain('nothing was changed');
       expect(await run([...discard, '--service', 'tickets', '--yes'])).toMatchObject({ code: 2 });
-      expect(await run(discard, 'y')).toMatchObject({ code: 0, out: 'discarded 3 events on orders\n' });
+      expect(await run(discard, 'y')).toMatchObject({
+        code: 0,
+        out: 'discarded 3 events on orders\n',
+        err: expect.stringContaining('from the outbox of "'),
+      });
       expect(JSON.parse((await run(['list', '--json'])).out)).toMatchObject([{ subject: 'tickets' }]);
     });
 

@@ -27,7 +27,7 @@ export interface StanAdminOptions extends Partial<
    * `https://jaeger.example.com/trace/{traceId}`.
    */
   readonly traceUrl?: string | undefined;
-  /** Receives progress messages, such as a lost connection. */
+  /** Receives progress messages, such as a lost connection, and the groups whose events an action has given up. */
   readonly log?: ((message: string) => void) | undefined;
   /**
    * Lets `deadLetters` work on STAN without `monitoring`, at the cost that reading a misspelled queue creates it.

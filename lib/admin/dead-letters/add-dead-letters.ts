@@ -19,6 +19,7 @@ import { readConcurrency, readFirst, readLast } from '../shared/channel-reader.j
 import type { StoredMessage } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
+import { logGroups } from '../shared/log-groups.js';
 import { ignoreUnavailable, requireChannel } from '../shared/session.js';
 
 /** Asks a service to dead-letter events: it aborts a running handler, and starts none at the next delivery. */
@@ -85,6 +86,8 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
   const at = new Date().toISOString();
   const requests = events.map((event): DeadLetterRequest => ({ ...event, by, at }));
   await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
+  const touched = events.map(({ service }) => service);
+  logGroups(session, 'will dead-letter', 'event', touched);
   const warnings = [...new Set(running.map(({ sequence }) => sequence))].map(
     (sequence) => `${subject} #${sequence} is running, and its signal aborts now; the run may still succeed`,
   );

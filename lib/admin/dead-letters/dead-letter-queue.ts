@@ -9,6 +9,7 @@ import { readChannel, readFirst } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
 import type { Deadline } from '../shared/deadline.js';
+import { logGroups } from '../shared/log-groups.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import type { BrokerConnection } from '../shared/session.js';
 import { whileLocked } from '../shared/subject-lock.js';
@@ -201,6 +202,11 @@ export class DeadLetterQueue {
           taken.push({ queue, sequence, action, to: send?.subject, bytes: send?.data.length ?? 0 });
         if (!dryRun) onProgress?.(taken.length, selected.length);
       };
+      const logDropped = (): void => {
+        const dropped = new Set(taken.filter(({ action }) => action === 'dropped').map(({ sequence }) => sequence));
+        const groups = selected.filter(({ sequence }) => dropped.has(sequence)).map(({ service }) => service);
+        logGroups(session, dryRun ? 'would drop' : 'dropped', 'dead letter', groups);
+      };
       onDone([]);
       if (dryRun) for await (const step of steps) onDone([step]);
       else if (signal?.aborted !== true) {
@@ -213,9 +219,11 @@ export class DeadLetterQueue {
             data.length <= (connection.driver.maxDataBytes(subject, headerText.length) ?? Infinity),
           shouldStop: () => deadline.isOver || signal?.aborted === true,
         }).catch((cause: unknown) => {
+          logDropped();
           throw toStoppedError(selected, taken, cause);
         });
       }
+      logDropped();
       const remaining = selected.filter(({ sequence }) => index.get(sequence) !== undefined).length - taken.length;
       if (index.isFull) warnings.push(`only the oldest ${limits.indexedEntries} open dead letters were considered`);
       return { done: taken.length, remaining: Math.max(0, remaining), steps: taken, warnings };

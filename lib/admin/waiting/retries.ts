@@ -14,6 +14,7 @@ import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
 import { describeBrokerFailure, Failures, isBrokerFailure } from '../shared/failures.js';
+import { logGroups } from '../shared/log-groups.js';
 import { RetryGrouping } from './retry-groups.js';
 import { RetryIndex } from './retry-index.js';
 
@@ -132,6 +133,7 @@ export class Retries implements Api.StanAdminRetries {
       index.remove(stored);
       return 'done';
     };
+    const givenUp: string[] = [];
     let wasThrottled = false;
     try {
       const matches = this.toFilter(request);
@@ -146,12 +148,15 @@ export class Retries implements Api.StanAdminRetries {
         await inParallel(selected, redeliveryConcurrency, async (stored) => {
           const outcome = await redeliver(source, stored);
           counts[outcome] += 1;
+          if (outcome === 'done' && deadLetterBy !== undefined) givenUp.push(group);
         });
       }
     } catch (cause) {
       if (!isBrokerFailure(cause)) throw cause;
       const message = `stopped after ${formatCount(counts.done, 'event')}: ${describeBrokerFailure(cause)}`;
       throw new AdminError('STAN_UNAVAILABLE', message, { cause });
+    } finally {
+      logGroups(this.context.session, 'will dead-letter', 'event', givenUp);
     }
     const { done, due, kept, remaining } = counts;
     const warnings = [

@@ -138,6 +138,26 @@ contract(
       expect(await list()).toMatchObject([{ letter: { service: expect.stringContaining('receipts') } }]);
     });
 
+    t.only('nack', 'prints each group whose events a command gives up, drops or forgets', async () => {
+      const { service, group, subject, app, admin, emit } = await startOrders({ backoffMs: [3_600_000] }, () => {
+        throw new Error('the partner is down');
+      });
+      const run = async (...argv: string[]) => (await command(...argv)).err.match(/^group .*/gm)?.sort();
+      const forBoth = (text: string) => [service, group].map((name) => `group "${name}": ${text}`);
+      const all = ['--all', '--service', service];
+      await emit();
+      await eventually(async () => (await admin.retries.list({ service })).items.length === 2, patiently);
+      expect(await run('retries', 'dead-letter', ...all)).toEqual(forBoth('will dead-letter 1 event'));
+      await eventually(async () => (await admin.deadLetters.list({ service })).items.length === 2, patiently);
+      expect(await run('dead-letters', 'drop', '--dry-run', ...all)).toEqual(forBoth('would drop 1 dead letter'));
+      expect(await run('dead-letters', 'drop', ...all)).toEqual(forBoth('dropped 1 dead letter'));
+      await app.close();
+      await emit();
+      const add = ['dead-letters', 'add', subject, '--sequence', '2', '--service', `${service}/*`];
+      expect(await run(...add)).toEqual(forBoth('will dead-letter 1 event'));
+      expect(await run('forget', `${service}/*`, '--channel', subject, '--yes')).toEqual(forBoth('removed 1 durable'));
+    });
+
     t.only('nack', 'lists the retries of all groups, and dead-letters a listed event only in its group', async () => {
       const { service, group, subject, admin, emit } = await startOrders({ backoffMs: [3_600_000] }, () => {
         throw new Error('the partner is down');
