@@ -41,6 +41,7 @@ import { StanMonitoring } from '../../stan-monitoring/index.js';
 import { isHttpUrls } from '../../stan-monitoring/monitoring-options.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
+import { helpGroups } from './help.js';
 import { toMilliseconds } from './program.js';
 
 /** The server address and credentials, from the flags of {@link addConnectionFlags} and the environment. */
@@ -81,13 +82,15 @@ export const shownDefault = 'from the environment';
 
 /** Adds the connection flags. Environment variables provide their defaults. */
 export function addConnectionFlags(command: Command, io: Pick<CliIo, 'env'>): Command {
-  const driver = new Option('--driver <name>', 'which broker it is (NATS_DRIVER)')
+  const driver = new Option('--driver <name>', 'the kind of broker (NATS_DRIVER)')
     .choices(['stan', 'jetstream'])
     .default(readDriverName(io.env), redactSecrets(readDriverName(io.env)));
   const parseChoice = driver.parseArg;
   driver.argParser((text) => parseChoice?.(parseKeyword(text), undefined));
-  addServerFlags(command, io).addOption(driver);
-  return command.option('--client-id <id>', 'client id to connect with', parseText);
+  const clientId = new Option('--client-id <id>', 'client id to connect with').argParser((text) => parseText(text));
+  return addServerFlags(command, io)
+    .addOption(driver.helpGroup(helpGroups.connection))
+    .addOption(clientId.helpGroup(helpGroups.connection));
 }
 
 /** For a command that needs no broker, so that a script can pass the same flags to every command. */
@@ -101,6 +104,7 @@ function toAccessOption(name: keyof JetStreamAccess, env: CliIo['env']): Option 
   const { flag, help, variable } = jetStreamAccessSettings[name];
   const value = readJetStreamAccess(env)[name];
   const option = new Option(flag, `${help} (${variable})`).default(value === false ? undefined : value);
+  if (name === 'tlsFirst') option.helpGroup(helpGroups.login);
   return option.required ? option.argParser((text) => parseText(text)) : option;
 }
 
@@ -141,6 +145,7 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
   const cluster = readVariable(env, 'NATS_CLUSTER_ID') ?? 'test-cluster';
   const servers = readVariable(env, 'NATS_URL') ?? String(new StanConnectionOptions().servers);
   command
+    .optionsGroup(helpGroups.connection)
     .addOption(
       // Help shows the default, which must not show a password.
       new Option('--servers <urls>', 'comma-separated server URLs (NATS_URL)').default(
@@ -161,10 +166,12 @@ export function addServerFlags(command: Command, { env }: Pick<CliIo, 'env'>): C
   const login = readLoginVariables(env);
   for (const [flags, part, help, read] of loginFlags) {
     const option = new Option(flags, `${help} (${loginVariables[part]})`).default(login[part], shownDefault);
-    command.addOption(option.argParser((text) => read(text)));
+    command.addOption(option.argParser((text) => read(text)).helpGroup(helpGroups.login));
   }
   for (const name of ['jsDomain', 'inboxPrefix', 'tlsFirst'] as const) command.addOption(toAccessOption(name, env));
-  return command.option('--timeout <ms>', 'how long to wait for the server, in milliseconds', toMilliseconds, 10_000);
+  command.option('--timeout <ms>', 'how long to wait for the server, in milliseconds', toMilliseconds, 10_000);
+  // Flags that the command adds later are its own.
+  return command.optionsGroup('Options:');
 }
 
 export function isJetStream({ driver }: Pick<ConnectionFlags, 'driver'>): boolean {

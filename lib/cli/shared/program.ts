@@ -9,6 +9,7 @@ import { assertSubject, handledSubjectProblem } from '../../core/options/subscri
 import type { CliIo } from './cli-io.js';
 import { isUserFacing, printMessage, toMessage, UsageError } from './cli-io.js';
 import { parseCount } from './go-values.js';
+import { formatExamples, helpLayout } from './help.js';
 
 /**
  * The exit codes of all commands: success; the command found a problem that it checks for; the command could not run
@@ -27,6 +28,8 @@ export function createProgram(name: string, description: string, io: CliIo): Com
     .description(description)
     .exitOverride()
     .showSuggestionAfterError()
+    .configureHelp(helpLayout)
+    .addHelpText('afterAll', ({ command }) => formatExamples(command))
     .configureOutput({
       writeOut: (text) => io.stdout.write(text),
       writeErr: (text) => io.stderr.write(printableLines(text)),

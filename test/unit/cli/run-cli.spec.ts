@@ -50,6 +50,26 @@ describe('nestjs-stan', () => {
     },
   );
 
+  it("lists a command's own flags before the shared ones", async () => {
+    expect((await run('dead-letters', 'list', '--help')).out).toMatch(/Options:.*--service.*--all.*Connection:/s);
+    expect((await run('peek', '--help')).out).toMatch(
+      /Options:.*--last.*Connection:.*--driver.*Login and TLS:.*--user/s,
+    );
+  });
+
+  it('has an example for each command, which uses only flags of that command', async () => {
+    const commands: string[][] = [[]];
+    for (const names of commands) {
+      const [help = '', examples = ''] = (await run(...names, '--help')).out.split(/^Examples?:/m);
+      const subcommands = help.split('Commands:')[1]?.match(/(?<=^ {2})(?!help)[a-z-]+/gm) ?? [];
+      commands.push(...subcommands.map((name) => [...names, name]));
+      if (subcommands.length > 0) continue;
+      expect(examples).toContain(`nestjs-stan ${names.join(' ')} `);
+      for (const flag of examples.match(/ --[a-z-]+/g) ?? []) expect(help).toContain(`${flag} `);
+    }
+    expect(commands).toContainEqual(['migrate', 'verify']);
+  });
+
   it('rejects help for an unknown command', async () => {
     expect(await run('help', 'lagg')).toMatchObject({ exitCode: 2, err: expect.stringContaining('"lag"?') as string });
   });
