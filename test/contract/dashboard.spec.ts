@@ -53,6 +53,10 @@ contract(
       expect((await get(`dead-letters?service=${service}&q=xxx`)).items).toHaveLength(1);
       expect((await get(`dead-letters?service=${service}&q=hunter2`)).items).toEqual([]);
       expect((await get(`events?subject=${subject}&where=paymentToken=hunter2`)).items).toEqual([]);
+      expect((await get(`search?subjects=${subject}+other&id=a`)).items).toMatchObject([
+        { payload: found.items[0].payload },
+      ]);
+      expect((await get('search?where=paymentToken=hunter2')).items).toEqual([]);
 
       const rejected = await call(dashboard, 'api/schedules/run', { body: { service, subject: '/cb?token=hunter2' } });
       expect(rejected.body.message).toContain('/cb?token=[redacted]');

@@ -222,6 +222,24 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
           await shows(main, /hooks Failing .*responded with 503.*Retry ?Dead-letter….*customer-1/);
         });
 
+      it('follows one order across subjects, and lists its failed event as waiting for a redelivery', async () => {
+        const own = await row.start();
+        cleanUpAfterTest(() => own.close());
+        const fail = () => Promise.reject(new Error('no courier'));
+        const { client } = await startServiceApp(own, {
+          options: { service: 'parcels' },
+          controllers: [listenerFor('parcel.due', {}, fail)],
+        });
+        for (const subject of ['payment.made', 'parcel.due']) await client.emitAsync(subject, { id: 42 });
+        const page = await open(`${(await startDashboardCommand(own)).url}#/find`);
+        await page.getByLabel('Value').fill('42');
+        await page.keyboard.press('Enter');
+        await shows(page.getByRole('main'), /2 matches.* on 2 subjects.*payment\.made #1.*parcel\.due #1/);
+        await page.getByRole('navigation').getByRole('link', { name: 'Waiting' }).click();
+        await shows(page.getByRole('region', { name: 'Redeliveries' }), /parcels parcel\.due #1 Error: no courier/);
+        await checkLayout(page);
+      });
+
       it('pauses and resumes a subscription, and offers no action when read-only', async () => {
         const handled: unknown[] = [];
         const { client, server } = await startServiceApp(broker, {

@@ -66,6 +66,8 @@ it('on JetStream, every route of the dashboard works with the permissions for co
   for (const path of ['dead-letters', 'dead-letters/groups', 'retries', 'retries/groups', 'schedules', 'delayed'])
     expect((await request(`${path}${path === 'delayed' ? '' : '?service=shop'}`)).items, path).not.toEqual([]);
   expect((await request('events?subject=order.placed&where=id=a')).items).toHaveLength(3);
+  await request('redeliveries');
+  await request('search?id=none');
   await request('dead-letters/entry?service=shop&sequence=1');
 
   await request('dead-letters/replay', { sequences: [1], target: 'handler' });
