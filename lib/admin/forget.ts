@@ -39,7 +39,7 @@ export async function forget(context: AdminContext, request: ForgetRequest): Pro
   if (withRecords && (channel !== undefined || stores.length === 0))
     throw new AdminError(
       'STAN_REJECTED',
-      'records needs the option stores, and clears the whole service: omit subject',
+      '"records" deletes the records of the whole service, so it needs the option "stores" and cannot be combined with "subject"',
     );
   const target = await findTarget(context, service, { subject: channel, prefersGroup: true });
   const selectors = target.groups.map((group, index) => ({ service: group, consumers: index === 0 ? consumers : [] }));

@@ -24,7 +24,7 @@ export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Removes the durables of a stopped service, to retire it or to rebuild its read model.';
   const program = addConnectionFlags(createProgram('forget', description, io), io)
     .argument('<service>', "a service or a group; 'orders/*' includes the handlers that have their own queue group")
-    .option('--channel <name>', 'only on this channel, which the service has stopped reading', toHandledSubject)
+    .option('--channel <name>', 'remove only the durable on this channel', toHandledSubject)
     .option(
       '--database <url>',
       'also delete its versions, inbox ids and parked events in this Postgres or MongoDB',
@@ -75,7 +75,8 @@ async function ask(io: CliIo, service: string, { durables, records }: ForgetResu
       ? `Forget "${service}" on these channels${loss}?`
       : `Forget "${service}", and delete ${formatCounts(records)} from the event store?`;
   const reply = await io.ask(`${question} [y/N] `);
-  if (reply === undefined) throw new CommandError('there is no terminal to confirm on: add --yes; nothing was changed');
+  if (reply === undefined)
+    throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');
   if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
 }
 

@@ -28,7 +28,7 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--subject <subject>', 'only this subject')
     .option(
       '--above <events>',
-      'exit with 1 if a service has more events than this still to handle, and with 2 if there is no such service',
+      'exit with 1 if a service has more than this many events to handle, and with 2 if there is no such service',
       toCount,
     )
     .option('--watch', 'refresh every two seconds')
@@ -109,7 +109,7 @@ function show(
   // An alert with a misspelled name would never fire.
   const isUnknownName =
     shown.length === 0 && options.above !== undefined && (service !== undefined || subject !== undefined);
-  if (isUnknownName || (rows.length === 0 && json !== true)) io.stderr.write('no subscription of this kind\n');
+  if (isUnknownName || (rows.length === 0 && json !== true)) io.stderr.write('no subscription matches\n');
   if (isUnknownName) return exitCodes.failed;
   return shown.some(({ total }) => total > above) ? exitCodes.found : exitCodes.fine;
 }

@@ -42,7 +42,10 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
     (id: string | undefined, flags: OutboxFlags) =>
       run(flags, async (outbox) => {
         const { done } = await outbox.retry({ service: flags.service, subject: flags.subject, id });
-        printLine(io.stdout, done === 0 ? 'no event is refused' : `retrying ${formatCount(done, 'event')}`);
+        printLine(
+          io.stdout,
+          done === 0 ? 'there are no refused events to retry' : `retrying ${formatCount(done, 'event')}`,
+        );
       }),
   );
 

@@ -50,5 +50,5 @@ function addServiceFlags(program: Command, io: CliIo): Command {
     io,
   )
     .requiredOption('--service <name>', 'a service, a group, or both, as in orders/receipts')
-    .option('--control <channel>', "the service's option control, by default its name with :control", toSubject);
+    .option('--control <channel>', "the service's control channel (default: <service>:control)", toSubject);
 }

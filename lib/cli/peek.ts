@@ -20,8 +20,8 @@ interface PeekOptions extends ConnectionFlags {
 /** Runs `nestjs-stan peek`: shows the last events of a channel without affecting any durable. */
 export function runPeek(argv: readonly string[], io: CliIo): Promise<number> {
   const program = addChannelFlags(createProgram('peek', 'Shows the last events of a channel.', io), io)
-    .option('--last <count>', 'how many', toSequence, 10)
-    .option('--json', 'print JSON, payloads whole');
+    .option('--last <count>', 'the number of events', toSequence, 10)
+    .option('--json', 'print JSON, with complete payloads');
   onRun(program, (subject: string, options: PeekOptions) =>
     withExistingChannel(options, io, subject, async (channel, driver) => {
       const found = channel.events === 0 ? [] : await readEnd(driver, channel, options.last);

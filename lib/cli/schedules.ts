@@ -31,7 +31,7 @@ export function runSchedules(argv: readonly string[], io: CliIo): Promise<number
     return printUnavailable(io, unavailable) ? 1 : 0;
   });
 
-  const run = addConnectionFlags(program.command('run').description('run a job now; its schedule does not move'), io)
+  const run = addConnectionFlags(program.command('run').description('run a job now; its schedule does not change'), io)
     .argument('<subject>', 'the subject of the job', toSubject)
     .option('--service <name>', 'fail unless the job belongs to this service')
     .option('--force', 'with noOverlap, redeliver a run that no instance knows of, as after a crash');

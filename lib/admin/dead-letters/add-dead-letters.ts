@@ -80,7 +80,7 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
   if (events.length > maxDeadLetterRequests)
     throw new AdminError(
       'STAN_REJECTED',
-      `that makes ${events.length} requests for the groups of "${name}", and at most ${maxDeadLetterRequests} fit: ` +
+      `the groups of "${name}" need ${events.length} requests, one per group and event, but the limit is ${maxDeadLetterRequests}: ` +
         'name fewer events, or one group; nothing was changed',
     );
   const at = new Date().toISOString();
@@ -112,7 +112,7 @@ async function findSubscriptions(
   if (own.length > 0) return own;
   throw new AdminError(
     'STAN_NOT_FOUND',
-    `no service "${name}" reads "${subject}"; "nestjs-stan lag" lists those that do`,
+    `no service "${name}" reads "${subject}"; "nestjs-stan lag" lists the services of each subject`,
   );
 }
 

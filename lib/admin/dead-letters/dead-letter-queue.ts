@@ -281,7 +281,7 @@ function toStoppedError(selected: readonly IndexEntry[], taken: readonly Api.Dea
   const at = selected.find(({ sequence }) => !done.has(sequence))?.sequence ?? 0;
   return new AdminError(
     'STAN_UNAVAILABLE',
-    `stopped at ${at}, after ${taken.length} of ${selected.length}: ${errorText(cause)}; ${at} and the other entries stay open`,
+    `stopped at dead letter ${at}, after ${taken.length} of ${selected.length}: ${errorText(cause)}; it and the remaining entries stay open`,
     { cause },
   );
 }

@@ -89,7 +89,10 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     const rules = { ...actionRules, target: is.oneOf('handler', 'subject'), edit: is.callback };
     is.assertRequest('deadLetters.replay', request, rules);
     if (request.edit !== undefined && request.sequences?.length !== 1)
-      throw new AdminError('STAN_REJECTED', 'edit takes exactly one of sequences; nothing was sent');
+      throw new AdminError(
+        'STAN_REJECTED',
+        '"edit" works on one dead letter, so "sequences" must have exactly one item; nothing was sent',
+      );
     return this.settle('replay', request);
   }
 
@@ -148,7 +151,7 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
       const maxEntries = this.context.limits.actionEntries - before;
       const result = await queue[action]({ ...selection, onProgress }, maxEntries).catch((cause: unknown) => {
         if (before === 0 || request.dryRun === true) throw cause;
-        const message = `${before} done in other queues, and then in "${queue.subject}": ${errorText(cause)}`;
+        const message = `failed in "${queue.subject}", after finishing ${before} of the dead letters in other queues: ${errorText(cause)}`;
         throw new AdminError(cause instanceof AdminError ? cause.code : 'STAN_UNAVAILABLE', message, { cause });
       });
       steps = steps.concat(result.steps);

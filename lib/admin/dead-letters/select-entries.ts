@@ -60,7 +60,7 @@ export function toSequenceFilter({ sequences, from = 0, upTo = Infinity }: Selec
 
 function assertOpen({ sequence, done }: IndexEntry): void {
   if (done === undefined) return;
-  const problem = `${sequence} was ${done.action} at ${done.at} by ${done.by}`;
+  const problem = `dead letter ${sequence} was ${done.action} at ${done.at} by ${done.by}`;
   throw new AdminError('STAN_REJECTED', problem, { commandMessage: `${problem}; add --again to process it again` });
 }
 

@@ -52,7 +52,7 @@ export function requireDeadLetter({ sequence, deadLetter, bytes }: StoredDeadLet
   if (deadLetter !== undefined) return deadLetter;
   throw new AdminError(
     'STAN_REJECTED',
-    `${sequence} is ${describeUnreadable(bytes)} and can only be dropped here; nothing was sent`,
+    `entry ${sequence} is ${describeUnreadable(bytes)} and can only be dropped here; nothing was sent`,
   );
 }
 

@@ -13,7 +13,9 @@ export function checkChannelsAtRisk(snapshot: Snapshot): Observation[] {
     .filter(({ isAtRisk }) => isAtRisk)
     .map(({ observation, limit, rejects }) => {
       const effect =
-        rejects === undefined ? 'beyond it the oldest events are dropped, handled or not' : `${rejects} are rejected`;
+        rejects === undefined
+          ? 'at the limit, the oldest events are dropped, handled or not'
+          : `${rejects} are rejected`;
       return { ...observation, remedy: `${effect}: raise the limit`, advice: `${effect}: raise ${limit}` };
     });
 }

@@ -168,7 +168,7 @@ export function findCrashLoop(snapshot: Snapshot, subscription: SubscriptionFact
   const { redelivered = 1 } = subscription;
   // The broker does not show which of several events the handler was running.
   const others = redelivered > 1 ? `; the cause may also be among ${formatCount(redelivered - 1, 'later event')}` : '';
-  const advice = 'see why in the log of the crashed instance; if the event is the cause, dead-letter it';
+  const advice = 'read the log of the crashed instance; if the event is the cause, dead-letter it';
   return {
     finding: `event ${sequence} is still unacked after ${formatAge(Date.now() - storedAtMs)}, and an instance crashed when events were redelivered${others}`,
     remedy: `${advice}: ${toCommand(snapshot, subscription, event)}`,

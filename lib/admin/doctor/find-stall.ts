@@ -57,7 +57,7 @@ function findStallOnBroker({ stuck }: Snapshot, subscription: SubscriptionFacts)
   if (stuck?.has(subscription) !== true) return undefined;
   const { unacked } = subscription;
   return {
-    finding: `it gets nothing new: ${formatCount(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,
+    finding: `it receives no new events: ${formatCount(unacked, 'event')} ${unacked === 1 ? 'is' : 'are'} unacked`,
     remedy: 'its handlers fail or are too slow: read its log; set maxDeliveries and deadLetter',
   };
 }

@@ -197,8 +197,8 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     check: ({ server: { open_fds: open = 0, max_fds: max = 0 } = {} }) =>
       when(max > 0 && open >= max * fewFilesLeft, {
         finding: `${open} of ${max} files are open`,
-        remedy: 'raise the limit of open files (ulimit -n): without a free one the server can store nothing',
-        advice: "raise the limit of open files of the server's process: without a free one it can store nothing",
+        remedy: 'raise the limit of open files (ulimit -n): at the limit, the server cannot store events',
+        advice: "raise the limit of open files of the server's process: at the limit, it cannot store events",
       }),
   },
 
@@ -229,7 +229,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       const finding =
         lost === 1
           ? '1 event was dropped before it was sent'
-          : `${formatNumber(lost)} events were dropped before it got them`;
+          : `${formatNumber(lost)} events were dropped before they were sent`;
       return { finding: reported?.cause ?? finding, weight: lost, remedy };
     }),
   },
@@ -394,7 +394,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         weight: total,
         finding: `its ${formatCount(total, 'event')} ${total === 1 ? 'is' : 'are'} not handled by "${newName}"`,
         remedy:
-          'a new queue group or durable name starts a position of its own: go back to the old name until it is empty',
+          'a new queue group or durable name does not continue where the old one stopped: run the service under the old name until it has caught up',
       };
     }),
   },

@@ -18,6 +18,6 @@ export function checkSilentServices({ server, channels, instances }: Snapshot): 
       finding: 'it is connected, but no instance has replied, so its health problems are unknown',
       remedy:
         `let its NATS user and that of this command publish and subscribe to ${discoverySubject}, ` +
-        'also with an inboxPrefix; if both may, check that its process is not frozen',
+        'also with an inboxPrefix; if both have that permission, check that its process is not frozen',
     }));
 }

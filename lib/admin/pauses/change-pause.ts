@@ -227,7 +227,7 @@ async function wasEverPaused({ driver }: BrokerConnection, control: string, subj
   return events.some(({ data }) => parsePauses(data)?.some((one) => one.subject === subject));
 }
 
-const whoReads = '"nestjs-stan lag" lists those that do';
+const whoReads = '"nestjs-stan lag" lists the services of each subject';
 
 /** @param until - `undefined` to resume */
 async function changeOnServer(

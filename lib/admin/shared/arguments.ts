@@ -92,7 +92,7 @@ export function listOf({ expected, accepts }: Rule): Rule {
 export const paging = {
   limit: wholeNumber(1),
   cursor: {
-    expected: 'the "next" of a page',
+    expected: 'the field "next" of the previous page',
     accepts: (value) => typeof value === 'string' && /^\d{1,15}$/.test(value),
   },
 } satisfies Record<keyof PageQuery, Rule>;

@@ -137,7 +137,7 @@ function logConnection(driver: Driver, { options: { reconnect }, log }: SessionS
     const why =
       wasOpen && reconnect.giveUpAfterMs === undefined
         ? error.message
-        : `no session with the server yet; trying for ${reconnect.firstConnectTimeoutMs} ms`;
+        : `not connected to the server; retrying for up to ${reconnect.firstConnectTimeoutMs} ms`;
     // This error advises another client id, which would bypass the lock.
     const text = error instanceof DuplicateClientIdError ? 'another command is running; waiting for it to finish' : why;
     if (text !== last) log(text);
@@ -165,7 +165,7 @@ export async function requireChannel(
   if (channel !== undefined) return channel;
   throw new AdminError(
     'STAN_NOT_FOUND',
-    `the server has no channel "${subject}"; "nestjs-stan channels" lists those that it has`,
+    `the server has no channel "${subject}"; "nestjs-stan channels" lists all channels`,
   );
 }
 

@@ -58,7 +58,7 @@ export async function whileLocked<T>(
   } catch (error) {
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
-      warn(`not locked (${errorText(error)}): make sure that no other command ${rivals[purpose]} now`);
+      warn(`continuing without a lock (${errorText(error)}): make sure that no other command ${rivals[purpose]} now`);
       return work(connection);
     }
     // The holder may have just finished.

@@ -161,7 +161,9 @@ export class Retries implements Api.StanAdminRetries {
     const { done, due, kept, remaining } = counts;
     const warnings = [
       ...(wasThrottled ? [`ended a throttle of "${request.service}"`] : []),
-      ...(due > 0 ? [`skipped ${formatCount(due, 'event')} that may be running, being due or overdue`] : []),
+      ...(due > 0
+        ? [`skipped ${formatCount(due, 'event')} that may be running, because the retry is already due`]
+        : []),
       ...(kept > 0 ? [`skipped ${formatCount(kept, 'event')} of a handler without the option deadLetter`] : []),
     ];
     return {

@@ -19,12 +19,13 @@ import { exitCodes, createProgram, onRun, runProgram } from '../shared/program.j
  * @param argv - the arguments after `asyncapi`
  */
 export async function runAsyncApi(argv: readonly string[], io: CliIo): Promise<number> {
-  const description = "Writes the AsyncAPI document of an app's events, and finds what breaks between two documents.";
+  const description =
+    "Writes the AsyncAPI document of an app's events, and finds breaking changes between two documents.";
   const program = createProgram('asyncapi', description, io);
   const printCommand = program
     .command('print')
     .description(
-      "writes the AsyncAPI 3.0.0 document of an app's events; starts nothing of the app, unless the file itself does so " +
+      "writes the AsyncAPI 3.0.0 document of an app's events; does not start the app, unless the file does that " +
         'when it is imported',
     )
     .argument('<file.js>', "the file that exports the app's module, or a function that returns it")
@@ -43,7 +44,7 @@ export async function runAsyncApi(argv: readonly string[], io: CliIo): Promise<n
     .argument('<old>', 'the older document')
     .argument('<new>', 'the newer document');
   onRun(checkCommand, (older: string, newer: string) => check(older, newer, io));
-  const codes = 'Exit codes: 0 fine, 1 breaking (or --strict unmet), 2 wrong usage, or a file that cannot be read.';
+  const codes = 'Exit codes: 0 success; 1 a breaking change, or --strict failed; 2 wrong usage or an unreadable file.';
   program.addHelpText('after', `\n${codes}`);
   program.commands.forEach(acceptConnectionFlags);
   return runProgram(program, argv, io);

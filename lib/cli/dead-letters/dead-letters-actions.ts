@@ -11,7 +11,7 @@ import { printJson, printJsonList, printTable } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import { editPayload } from './edit-payload.js';
 import type { EditedPayload } from './edit-payload.js';
-import { describeEntry, describeStep, entryAsJson, entryColumns, entryRow } from './entry-view.js';
+import { describeEntry, describeStep, describeTotal, entryAsJson, entryColumns, entryRow } from './entry-view.js';
 
 export interface CommonOptions extends ConnectionFlags {
   readonly subject?: string;
@@ -85,7 +85,7 @@ export function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> 
 
 /** A misspelled subject also appears empty. */
 const emptyChannel =
-  'The channel is empty; if it did not exist before, it does now. With --monitoring <url>, subjects that the server does not have are refused.';
+  'The channel is empty. Check its name: reading a misspelled channel creates it. With --monitoring <url>, an unknown name is rejected instead.';
 
 /** Prints one dead letter with payload and stack. */
 export async function showDeadLetter(sequence: number, options: ShowOptions, io: CliIo): Promise<void> {
@@ -105,9 +105,10 @@ export async function replayDeadLetters(
   io: CliIo,
 ): Promise<number | undefined> {
   const { handler = false, edit: isEdited = false, dryRun = false } = options;
-  if (options.contract !== undefined && !isEdited) throw new UsageError('--contract checks what --edit has changed');
+  if (options.contract !== undefined && !isEdited)
+    throw new UsageError('--contract needs --edit, because it checks only an edited payload');
   if (isEdited && (sequences.length !== 1 || dryRun))
-    throw new UsageError('--edit takes one dead letter, and no --dry-run');
+    throw new UsageError('--edit takes one dead letter, and cannot be combined with --dry-run');
   const contract =
     options.contract === undefined ? undefined : await (await import('./contract.js')).Contract.open(options.contract);
   let edited: EditedPayload | undefined;
@@ -129,7 +130,7 @@ export async function replayDeadLetters(
   }).catch((cause: unknown) => {
     if (edited === undefined) throw cause;
     const reason = cause instanceof Error ? toMessage(cause) : errorText(cause);
-    throw new CommandError(`${reason}. What you have saved is in ${edited.file}`, { cause });
+    throw new CommandError(`${reason}. Your edit is saved in ${edited.file}`, { cause });
   });
   if (summary !== '') printLine(io.stderr, summary);
   await edited?.discard();
@@ -149,7 +150,7 @@ async function waitForOutcome(
   for (;;) {
     const outcome = await deadLetters.outcome({ service, queue, last }).catch(() => undefined);
     if (outcome === undefined) return '';
-    if (outcome.pending === 0 || performance.now() >= endMs) return formatOutcome(outcome);
+    if (outcome.pending === 0 || performance.now() >= endMs) return `result of the replay: ${formatOutcome(outcome)}`;
     await sleep(outcomeWaitMs / 10);
   }
 }
@@ -172,7 +173,7 @@ export async function addDeadLetters(subject: string, options: AddOptions, io: C
   if (options.json === true) printJson(io, { service, subject, sequences });
   else
     for (const sequence of sequences)
-      printMessage(io.stdout, `"${service}" dead-letters ${subject} #${sequence} at its next delivery`);
+      printMessage(io.stdout, `"${service}" will dead-letter ${subject} #${sequence} at its next delivery`);
 }
 
 /** Resolves with an exit code if a signal has stopped it. */
@@ -217,8 +218,8 @@ function printSteps({ steps, remaining, warnings }: DeadLetterActionResult, opti
     printJson(io, { dryRun, steps: steps.map(({ queue, sequence, action, to }) => ({ queue, sequence, action, to })) });
   else {
     const hasSeveral = steps.some(({ queue }) => queue !== steps[0]?.queue);
-    for (const step of steps) printLine(io.stdout, `${dryRun ? 'would be: ' : ''}${describeStep(step, hasSeveral)}`);
-    printLine(io.stderr, `${steps.length} ${dryRun ? 'would be done (dry run)' : 'done'}`);
+    for (const step of steps) printLine(io.stdout, describeStep(step, hasSeveral, dryRun));
+    printLine(io.stderr, describeTotal(steps, dryRun));
   }
   if (remaining > 0) printLine(io.stderr, `interrupted, with ${remaining} left`);
 }

@@ -76,7 +76,7 @@ async function runEditor(editor: string, file: string): Promise<void> {
   // EDITOR may have arguments, such as "code --wait", so a shell runs it, as git does.
   const child = spawn('/bin/sh', ['-c', `${editor} "$1"`, editor, file], { stdio: 'inherit' });
   const [code] = (await once(child, 'exit')) as [number | null];
-  if (code !== 0) throw new CommandError(`the editor ended with ${String(code)}; nothing was sent`);
+  if (code !== 0) throw new CommandError(`the editor exited with code ${String(code)}; nothing was sent`);
 }
 
 function decodeSaved(saved: Buffer): string | undefined {

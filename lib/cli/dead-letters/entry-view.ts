@@ -63,9 +63,19 @@ function headerRows({ headers = {} }: DeadLetter): [string, string][] {
   return Object.entries(headers).map(([name, value]) => [`header ${name}`, value]);
 }
 
-export function describeStep({ queue, sequence, action, to, bytes }: DeadLetterStep, withQueue = false): string {
+export function describeStep(
+  { queue, sequence, action, to, bytes }: DeadLetterStep,
+  withQueue = false,
+  isDryRun = false,
+): string {
   const sent = to === undefined ? '' : ` to ${printable(to)} (${formatCount(bytes, 'byte')})`;
-  return `${sequence}${withQueue ? ` of ${printable(queue)}` : ''} ${action}${sent}`;
+  return `dead letter ${sequence}${withQueue ? ` of ${printable(queue)}` : ''} ${isDryRun ? 'would be ' : ''}${action}${sent}`;
+}
+
+export function describeTotal(steps: readonly DeadLetterStep[], isDryRun: boolean): string {
+  const total = formatCount(steps.length, 'dead letter');
+  if (isDryRun) return `dry run: ${total} selected; nothing was changed`;
+  return `${steps[0]?.action ?? 'changed'} ${total} in total`;
 }
 
 /** One row of the `list` table. */

@@ -28,45 +28,45 @@ export function runDeadLetters(argv: readonly string[], io: CliIo): Promise<numb
 
 function addReading(program: Command, io: CliIo): void {
   const list = withConnection(program.command('list'), io)
-    .description('the open dead letters, oldest first, with age and cause')
+    .description('list the open dead letters, oldest first, with age and cause')
     .option('--all', 'include replayed and dropped entries');
   onRun(list, (options: ListOptions) => listDeadLetters(options, io));
   const show = withConnection(program.command('show'), io)
-    .description('one dead letter with payload and stack')
+    .description('show one dead letter with its payload and stack')
     .argument('<sequence>', 'its sequence in the list', toSequence)
-    .option('--no-state', 'skip reading all later entries to learn whether it is still open');
+    .option('--no-state', 'do not check whether it is still open; faster in a long queue');
   onRun(show, (sequence: number, options: ShowOptions) => showDeadLetter(sequence, options, io));
 }
 
 function addSettling(program: Command, io: CliIo): void {
   const replay = withSelection(withConnection(program.command('replay'), io))
     .description(
-      'republishes dead letters to their subject, for every service; with --handler, only the handler that failed runs',
+      'republish dead letters to their subject, for every service; with --handler, only the handler that failed runs',
     )
-    .option('--handler', 'only to the handler that failed')
+    .option('--handler', 'replay only to the handler that failed')
     .option('--edit', 'open a single payload in $EDITOR first; the dead letter keeps the original')
     .option('--contract <file>', 'an AsyncAPI document, as JSON or YAML, that the edited payload must match');
   onRun(replay, (sequences: number[], options: ReplayOptions) => replayDeadLetters(sequences, options, io));
   const drop = withSelection(withConnection(program.command('drop'), io)).description(
-    'marks dead letters as done without sending them',
+    'mark dead letters as done without sending them',
   );
   onRun(drop, (sequences: number[], options: SettleOptions) => dropDeadLetters(sequences, options, io));
 }
 
 function addRequesting(program: Command, io: CliIo): void {
   const add = addConnectionFlags(program.command('add'), io)
-    .description('has a service dead-letter an event; a running handler is aborted, but may still succeed')
+    .description('ask a service to dead-letter an event; a running handler is aborted, but may still succeed')
     .argument('<subject>', 'the subject of the event', toSubject)
     .requiredOption('--service <name>', 'a service, a group, or both, as in orders/receipts')
     .requiredOption('--sequence <numbers>', 'the sequence of the event, or several joined by commas', collectSequences)
-    .option('--control <channel>', "the service's option control (default: <service>:control)", toSubject)
+    .option('--control <channel>', "the service's control channel (default: <service>:control)", toSubject)
     .option('--json', 'print JSON');
   onRun(add, (subject: string, options: AddOptions) => addDeadLetters(subject, options, io));
 }
 
 function withConnection(command: Command, io: CliIo): Command {
   command
-    .option('--service <name>', 'the service whose dead letters to use, in all its queues')
+    .option('--service <name>', 'use all dead-letter queues of this service')
     .option('--subject <subject>', 'only this queue, such as orders:dead', toSubject);
   return addConnectionFlags(command, io).option('--json', 'print JSON');
 }
@@ -77,7 +77,7 @@ function withSelection(command: Command): Command {
     .option('--all', 'all open entries')
     .option('--from <sequence>', 'open entries from this sequence on', toSequence)
     .option('--to <sequence>', 'open entries up to this sequence', toSequence)
-    .option('--again', 'include entries that are already done')
+    .option('--again', 'include entries that were already replayed or dropped')
     .option('--dry-run', 'print what would be done, without doing it');
 }
 

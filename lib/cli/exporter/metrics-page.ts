@@ -47,7 +47,7 @@ export class MetricsPage {
       );
     perDurable('stan_lag_events', 'Events still to be handled.', ({ total }) => total);
     perDurable('stan_unacked_events', 'Events that were sent and are not acked.', ({ unacked }) => unacked);
-    perDurable('stan_lost_events', 'Dropped by limits and not yet passed over.', ({ lost }) => lost);
+    perDurable('stan_lost_events', 'Dropped events that are still ahead of the subscription.', ({ lost }) => lost);
     const isPaused = createPauseCheck(doctor);
     perDurable('stan_durable_offline', '1 while a durable has no connected member, and is not paused.', (one) =>
       Number(one.isOffline && !isPaused(one)),

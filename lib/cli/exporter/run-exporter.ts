@@ -79,7 +79,10 @@ class Exporter {
   async respond(url: URL, response: ServerResponse): Promise<void> {
     if (url.pathname === '/metrics') await this.serveMetrics(response);
     else if (url.pathname === '/lag') await this.serveLag(url.searchParams, response);
-    else send(response, 404, { error: 'there is /metrics, and /lag?channel=C&durable=D[&queue=Q][&client=ID]' });
+    else
+      send(response, 404, {
+        error: 'not found; the routes are /metrics and /lag?channel=C&durable=D[&queue=Q][&client=ID]',
+      });
   }
 
   private async serveMetrics(response: ServerResponse): Promise<void> {
@@ -99,7 +102,7 @@ class Exporter {
       (name) => query.get(name) || undefined,
     );
     if (subject === undefined || (durableName ?? queueGroup ?? clientId) === undefined) {
-      send(response, 400, { error: 'channel, and one of durable, queue or client, are needed' });
+      send(response, 400, { error: 'pass the parameter channel, and at least one of durable, queue and client' });
       return;
     }
     try {

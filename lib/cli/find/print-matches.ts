@@ -55,7 +55,7 @@ export function printMatches({ items, outbox, delayed }: EventPage, io: CliIo): 
   const lines = [
     ...items.flatMap((event) => describeEvent(event, now)),
     ...outbox.map((one) => `${one.subject} "${one.id}" is in the outbox of ${one.service}: ${describeWait(one, now)}`),
-    ...delayed.map((one) => `${one.subject} "${one.id}" is delayed: it waits, and goes out at ${one.dueAt}`),
+    ...delayed.map((one) => `${one.subject} "${one.id}" is delayed: it will be published at ${one.dueAt}`),
   ];
   for (const line of lines) printMessage(io.stdout, line);
 }

@@ -54,13 +54,13 @@ export async function runFinish(flags: FinishFlags, io: CliIo, steps: NextSteps)
   for (const channel of withoutLimits)
     printLine(
       io.stdout,
-      `${channel} has no limits yet: they would drop events that a service has yet to read; run "migrate finish" again once it has`,
+      `${channel} has no limits yet: they would drop events that a service has yet to read; run "migrate finish" again when it has caught up`,
     );
   if (!hasMaxBytes)
     printLine(
       io.stdout,
-      'the streams did not get the max_bytes of their channels: JetStream reserves it for each of them, and has less storage ' +
-        'than that; set it for those that need it',
+      'the streams did not get the max_bytes of their channels: JetStream reserves that space, and has too little storage ' +
+        'for all of them; set max_bytes on the streams that need a limit',
     );
   printLine(io.stdout, afterFinish(steps));
 }

@@ -104,7 +104,7 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
       state.channel.name,
       formatNumber(state.channel.last_seq),
       state.isTaken
-        ? 'not its own'
+        ? 'not a copy'
         : state.stream === undefined
           ? 'none'
           : state.behind === 0

@@ -61,7 +61,7 @@ function describe({ channel, equal, ...found }: VerifiedChannel): string {
     ...(found.missingCount === 0 ? [] : [`not on JetStream: ${list(found.missing, found.missingCount)}`]),
     ...(found.droppedCount === 0
       ? []
-      : [`${formatNumber(found.droppedCount)} dropped since by the limits of the stream`]),
+      : [`${formatNumber(found.droppedCount)} dropped by the stream's limits after the copy`]),
     ...(found.differentCount === 0 ? [] : [`different: ${list(found.different, found.differentCount)}`]),
   ].join('; ');
 }

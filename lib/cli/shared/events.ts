@@ -16,7 +16,7 @@ import { toHandledSubject } from './program.js';
 export function addChannelFlags(command: Command, io: Pick<CliIo, 'env'>): Command {
   return addConnectionFlags(command, io).argument(
     '<channel>',
-    'its name, as "nestjs-stan channels" shows it',
+    'the channel, as "nestjs-stan channels" shows it',
     toHandledSubject,
   );
 }

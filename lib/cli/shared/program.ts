@@ -109,7 +109,7 @@ export function toCount(text: string): number {
 
 export function toSequence(text: string): number {
   const sequence = toCount(text);
-  if (sequence < 1) throw new InvalidArgumentError('These numbers begin at 1.');
+  if (sequence < 1) throw new InvalidArgumentError('Expected a whole number, 1 or more.');
   return sequence;
 }
 
@@ -117,9 +117,7 @@ export function toSequence(text: string): number {
 export function toMilliseconds(text: string): number {
   const ms = parseDuration(text, 1);
   if (ms === undefined || ms < 1 || ms > maxTimerMs)
-    throw new InvalidArgumentError(
-      `Expected whole milliseconds from 1 on, to ${maxTimerMs}, or a duration such as 10s.`,
-    );
+    throw new InvalidArgumentError(`Expected milliseconds from 1 to ${maxTimerMs}, or a duration such as 10s.`);
   return Math.round(ms);
 }
 

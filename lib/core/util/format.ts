@@ -61,7 +61,7 @@ export function shortenMessage(message: string, maxLength: number): string {
 
 /** `18 handled, 2 failed again` */
 export function formatOutcome(outcome: Readonly<Record<'handled' | 'failedAgain' | 'pending', number>>): string {
-  const counts = { handled: outcome.handled, 'failed again': outcome.failedAgain, pending: outcome.pending };
+  const counts = { handled: outcome.handled, 'failed again': outcome.failedAgain, 'not handled yet': outcome.pending };
   return Object.entries(counts)
     .flatMap(([label, count]) => (count > 0 ? `${formatNumber(count)} ${label}` : []))
     .join(', ');

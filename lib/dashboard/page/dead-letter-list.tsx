@@ -108,7 +108,7 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
           <div ref={table}>
             {items.length === 0 ? (
               <Empty title={next === undefined ? 'No dead letters' : 'No match among the dead letters searched so far'}>
-                {q === undefined && state === undefined && `${getQueueName(queue)} has none that are open.`}
+                {q === undefined && state === undefined && `${getQueueName(queue)} has no open dead letters.`}
               </Empty>
             ) : (
               <Table label="Table of dead letters" columns={columns}>

@@ -118,7 +118,7 @@ function FindingItem({ group, repeats }: { group: FindingGroup; repeats: readonl
             (part) => `${capitalize(part)}. `,
           )}
           {cause !== undefined &&
-            `${formatNumber(cause.open)} since ${formatTime(cause.firstAt, 'minutes')} with ${formatError(cause.error)}`}
+            `Most common cause (${formatCount(cause.open, 'event')}, the first at ${formatTime(cause.firstAt, 'minutes')}): ${formatError(cause.error)}`}
         </p>
         <p class="dim small">{capitalize(finding.advice ?? finding.remedy)}.</p>
         {repeats.length > 0 && <p class="small clamp">{describeRepeats(repeats)}</p>}

@@ -31,7 +31,7 @@ export function assertKnownHost({ host = '' }: IncomingHttpHeaders, allowedHosts
   throw new HttpError(
     403,
     'STAN_UNKNOWN_HOST',
-    `without authentication only loopback names are served, got the host ${describeValue(name)}; ` +
+    `the host ${describeValue(name)} is not allowed, because a dashboard without authentication serves only loopback names; ` +
       'add it to allowedHosts (--allowed-host), or set a password',
   );
 }

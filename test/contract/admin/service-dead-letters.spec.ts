@@ -70,7 +70,7 @@ contract(
       expect((await run('list')).err).toContain('6 open, 0 done');
       expect(await t.broker.facts.channel(`${service}:dead`)).toBeUndefined();
       expect((await run('drop', '1')).err).toMatch(/dead letter 1 is in .*choose one with --subject/);
-      expect((await run('drop', '1', '--subject', queues[1]!)).err).toContain('1 done');
+      expect((await run('drop', '1', '--subject', queues[1]!)).err).toContain('dropped 1 dead letter in total');
     });
   },
   { clock: 'real' },

@@ -42,7 +42,7 @@ contract('read-only commands', (t) => {
 
   it('lag exits with 2 if --above is given for an unknown service or subject', async () => {
     const subject = await setUpShop();
-    const unknown = { exitCode: 2, err: 'no subscription of this kind\n' };
+    const unknown = { exitCode: 2, err: 'no subscription matches\n' };
     expect(await run('lag', '--subject', subject, '--service', 'ordres', '--above', '9')).toMatchObject(unknown);
     expect(await run('lag', '--subject', fresh('tpyo'), '--above', '9', '--json')).toMatchObject(unknown);
     expect(await run('lag', '--subject', subject, '--service', 'ordres')).toMatchObject({ ...unknown, exitCode: 0 });

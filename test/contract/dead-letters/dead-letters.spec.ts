@@ -116,7 +116,7 @@ contract('the dead-letters command', (t) => {
       const { dead, event, client } = await seedDeadLetters(t, 3);
       const { exitCode, out } = await run(t, ['replay', '3', '1', '--subject', dead]);
       expect(exitCode).toBe(0);
-      expect(out).toBe(`1 replayed to ${event} (8 bytes)\n3 replayed to ${event} (8 bytes)\n`);
+      expect(out).toBe(`dead letter 1 replayed to ${event} (8 bytes)\ndead letter 3 replayed to ${event} (8 bytes)\n`);
       expect(await readMessages(client, event, 2)).toEqual(['{"id":1}', '{"id":3}']);
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([2]);
       const all = await list(t, dead, '--all');
@@ -151,7 +151,7 @@ contract('the dead-letters command', (t) => {
     it('with --dry-run, prints the plan and changes nothing', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 2);
       const { out } = await run(t, ['replay', '--all', '--dry-run', '--subject', dead]);
-      expect(out).toContain(`would be: 1 replayed to ${event}`);
+      expect(out).toContain(`dead letter 1 would be replayed to ${event}`);
       await client.publish(event, 'sentinel');
       expect(await readMessages(client, event, 1)).toEqual(['sentinel']);
       expect(await list(t, dead)).toHaveLength(2);
@@ -279,7 +279,7 @@ contract('the dead-letters command', (t) => {
       await client.publish(dead, 'not ours');
       expect(await run(t, ['drop', '1', '3', '--subject', dead])).toMatchObject({
         exitCode: 0,
-        out: '1 dropped\n3 dropped\n',
+        out: 'dead letter 1 dropped\ndead letter 3 dropped\n',
       });
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([2]);
       await client.publish(event, 'sentinel');

@@ -24,7 +24,9 @@ contract('dead letters of a running service', (t) => {
       const billed = shop.billing.sequences;
 
       shop.fix();
-      expect(await command(t, ['replay', '--all', '--handler', '--subject', shop.dead])).toMatch(/^\d+ replayed to /);
+      expect(await command(t, ['replay', '--all', '--handler', '--subject', shop.dead])).toMatch(
+        /^dead letter \d+ replayed to /,
+      );
       await t.eventually(() => shop.orders.count === 1, { what: 'the replayed event' });
       expect(shop.orders.deliveries[0]).toMatchObject({ data: { id: 1 }, sequence: billed[0], redelivered: true });
 

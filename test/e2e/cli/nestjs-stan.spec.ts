@@ -93,7 +93,7 @@ describe('the built nestjs-stan command', () => {
     const env = { NATS_URL: broker.url, NATS_CLUSTER_ID: broker.clusterId };
     expect(await run(['dead-letters', 'drop', '1', '--subject', dead], env)).toMatchObject({
       exitCode: 0,
-      out: '1 dropped\n',
+      out: 'dead letter 1 dropped\n',
     });
     const list = await run(['dead-letters', 'list', '--subject', dead], env);
     expect(list).toMatchObject({ exitCode: 0, out: '' });

@@ -14,7 +14,7 @@ describe('dead-letters rejects invalid usage before connecting', () => {
     ['an illegal subject', ['list', '--subject', 'a.>'], /wildcard/],
     ['no number', ['show', '--subject', 'dead'], /sequence/],
     ['an invalid number', ['show', 'x', '--subject', 'dead'], /whole number/],
-    ['the number 0', ['show', '0', '--subject', 'dead'], /begin at 1/],
+    ['the number 0', ['show', '0', '--subject', 'dead'], /1 or more/],
     ['an invalid range', ['replay', '--from', '-1', '--subject', 'dead'], /whole number/],
     ['no entries', ['replay', '--subject', 'dead'], /error: select entries with exactly one of/],
     [
@@ -22,7 +22,7 @@ describe('dead-letters rejects invalid usage before connecting', () => {
       ['drop', '1', '--all', '--subject', 'dead'],
       /error: select entries with exactly one of/,
     ],
-    ['a duration of zero', ['list', '--subject', 'dead', '--timeout', '0'], /--timeout.*from 1 on/],
+    ['a duration of zero', ['list', '--subject', 'dead', '--timeout', '0'], /--timeout.*from 1 to/],
     ['an unknown option', ['drop', '1', '--subject', 'dead', '--forse'], /--forse/],
   ])('%s', async (_what, argv, reason) => {
     const { exitCode, out, err } = await run(argv, { NATS_URL: 'nats://127.0.0.1:1' });
@@ -58,7 +58,7 @@ describe('an unreachable server', () => {
     const { exitCode, err } = await run(['list', '--subject', 'dead', '--servers', '127.0.0.1:1', '--timeout', '1500']);
     expect(exitCode).toBe(1);
     expect(err.split('\n')).toEqual([
-      'no session with the server yet; trying for 1500 ms',
+      'not connected to the server; retrying for up to 1500 ms',
       expect.stringMatching(/^error: could not connect to nats:.*ECONNREFUSED/),
       '',
     ]);
