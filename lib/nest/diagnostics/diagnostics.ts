@@ -73,7 +73,7 @@ export class Diagnostics {
   app: AttachedApp | undefined;
   /** Set if Nest registered a handler without going through the patched registration. */
   isNestUnpatched = false;
-  /** Set, and logged, by `ServiceDiagnostics` if the app serves HTTP but has not started its handlers. */
+  /** Set by `BootstrapCheck` if the app serves HTTP but has not started its handlers. */
   notStarted: Problem | undefined;
   private ignored:
     { readonly app: AttachedApp; readonly moduleCount: number; readonly problems: Problem[] } | undefined;

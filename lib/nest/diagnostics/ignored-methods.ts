@@ -41,52 +41,40 @@ export function findOtherTransportHandlers(
   transportId: unknown,
   running: ReadonlySet<unknown>,
 ): readonly IgnoredMethod[] {
+  return listDecoratedHandlers(modules).flatMap((handler) => {
+    const { name, transport } = handler;
+    if (typeof transport !== 'number' || running.has(transport) || declaresFor(handler, transportId)) return [];
+    const id = `Transport.${Transport[transport] ?? transport}`;
+    const remedy = `if this server replaces that transport, call setTransportId(${id}) on it`;
+    return [{ name, reason: `it is for ${id} only`, remedy }];
+  });
+}
+
+/** The decorated methods of an app's controllers, for any transport. */
+export function listDecoratedHandlers(modules: NestModules): DecoratedHandler[] {
   return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
     listMethods(prototype).flatMap(({ key, method }) => {
       const patterns = getNestPatterns(method);
-      if (typeof patterns?.transport !== 'number' || running.has(patterns.transport)) return [];
-      if (declaresFor(patterns, transportId)) return [];
-      const id = `Transport.${Transport[patterns.transport] ?? patterns.transport}`;
-      const remedy = `if this server replaces that transport, call setTransportId(${id}) on it`;
-      return [{ name: `${getClassName(prototype)}.${key}`, reason: `it is for ${id} only`, remedy }];
+      return patterns === undefined ? [] : [{ ...patterns, name: `${getClassName(prototype)}.${key}` }];
     }),
   );
 }
 
-/** The handlers that name this server's transport id, and the request handlers that it runs, as `Class.method`. */
-export function findHandlers(modules: NestModules, transportId: unknown, answerRequests: boolean): string[] {
-  const isOwn = (found: NestPatterns | undefined): boolean =>
-    answerRequests && found?.isMessageHandler === true ? isFor(found, transportId) : found?.transport === transportId;
-  const prototypes = listPrototypes([...modules.values()], 'controllers');
-  return prototypes.flatMap((prototype) =>
-    listMethods(prototype)
-      .filter(({ method }) => isOwn(getNestPatterns(method)))
-      .map(({ key }) => `${getClassName(prototype)}.${key}`),
-  );
+export interface DecoratedHandler extends NestPatterns {
+  /** `Class.method` */
+  readonly name: string;
 }
 
 /** The handlers that Nest's own NATS transport would register. */
 export function findNatsHandlers(modules: NestModules): NatsHandler[] {
-  return listPrototypes([...modules.values()], 'controllers').flatMap((prototype) =>
-    listMethods(prototype).flatMap(({ key, method }) => {
-      const found = getNestPatterns(method);
-      if (found === undefined || !isFor(found, Transport.NATS)) return [];
-      const { patterns, transport, isMessageHandler } = found;
-      return [
-        { name: `${getClassName(prototype)}.${key}`, patterns, isShared: transport === undefined, isMessageHandler },
-      ];
-    }),
-  );
+  return listDecoratedHandlers(modules)
+    .filter((handler) => isFor(handler, Transport.NATS))
+    .map((handler) => ({ ...handler, isShared: handler.transport === undefined }));
 }
 
-export interface NatsHandler {
-  /** `Class.method` */
-  readonly name: string;
-  readonly patterns: readonly unknown[];
+export interface NatsHandler extends DecoratedHandler {
   /** It names no transport, so every server of the app registers it. */
   readonly isShared: boolean;
-  /** True for `@MessagePattern`. */
-  readonly isMessageHandler: boolean;
 }
 
 /** A method that is decorated like a handler, but not subscribed. */

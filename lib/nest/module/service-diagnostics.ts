@@ -1,18 +1,12 @@
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 
-import { describeProblem } from '../../core/reports/problems.js';
-import type { Problem } from '../../core/reports/problems.js';
-import { systemClock } from '../../core/util/clock.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
 import { ServerStan } from '../server-stan.js';
 import type { ServerRegistration } from '../server/server-registration.js';
+import { BootstrapCheck } from './bootstrap-check.js';
 import { checkDisabledOutbox } from './disabled-outbox.js';
-import { findHandlers } from '../diagnostics/ignored-methods.js';
-
-/** How long after HTTP is listening the event handlers must have been started. */
-const startTimeoutMs = 1_000;
 
 interface ServiceParts {
   readonly server: ServerStan;
@@ -36,6 +30,7 @@ export class ServiceDiagnostics {
   readonly log = new SafeLogger(ServerStan.name);
   private readonly name: string;
   private readonly registration: ServerRegistration;
+  private readonly bootstrap: BootstrapCheck;
   private readonly warnings = new WarningFilter();
   private starting: Promise<void> | undefined;
   /** Set if another service of the app runs the handlers. */
@@ -50,10 +45,11 @@ export class ServiceDiagnostics {
     if (warning !== undefined) this.log.warn(warning);
     server.on('connectAttemptFailed', () => this.logMissingVariables());
     client?.on('connectAttemptFailed', () => this.logMissingVariables());
-    // An app without HTTP has no adapter.
-    http?.listen$.subscribe(() => {
-      systemClock.startTimer(startTimeoutMs, () => this.checkHandlersStarted(modules)).unref();
-    });
+    this.bootstrap = new BootstrapCheck(server, modules, http, this.log);
+  }
+
+  onModuleDestroy(): void {
+    this.bootstrap.cancel();
   }
 
   /** Nest passes the signal to no earlier hook, and a signal listener of our own could keep the process from ending. */
@@ -69,6 +65,7 @@ export class ServiceDiagnostics {
 
   /** Returns the running or successful start; a failed one can be retried. */
   startOnce(start: () => Promise<void>): Promise<void> {
+    this.bootstrap.onStartService();
     this.starting ??= start().catch((error: unknown) => {
       this.starting = undefined;
       throw error;
@@ -81,7 +78,10 @@ export class ServiceDiagnostics {
     // If several modules import this service, each may hold a different Proxy of it.
     const others = services.filter(({ name }) => name !== this.name);
     const names = others.filter(({ isDelegated }) => !isDelegated).map(({ name }) => `"${name}"`);
-    for (const other of others) other.isDelegated = true;
+    for (const other of others) {
+      other.isDelegated = true;
+      other.bootstrap.cancel();
+    }
     if (names.length === 0) return;
     this.log.warn(
       `this app imports StanModule.forRoot() for ${names.join(', ')}, too, but all its handlers run as ` +
@@ -106,17 +106,5 @@ export class ServiceDiagnostics {
   private logMissingVariables(): void {
     if (this.missing.length === 0 || !this.warnings.allows()) return;
     this.log.warn(`not set in the environment: ${this.missing.join(', ')}`);
-  }
-
-  private checkHandlersStarted(modules: ModulesContainer): void {
-    const { server, registration } = this;
-    const { answerRequests, publishOnly } = registration.options;
-    const names = findHandlers(modules, server.transportId, answerRequests);
-    if (names.length === 0 || registration.isAttached() || publishOnly || this.isDelegated) return;
-    const missed = answerRequests ? 'events or requests' : 'events';
-    const cause = `${names.join(', ')} will get no ${missed}`;
-    const problem: Problem = { kind: 'setup', cause, remedy: 'start the app with startService(app, port)' };
-    registration.setNotStarted(problem);
-    this.log.error(describeProblem(problem));
   }
 }

@@ -29,7 +29,7 @@ export const nestPatches = {
     scope: 'process',
     appliedAt: 'new ServerStan()',
     why: 'Nest does not record whether a microservice has been started',
-    ifMissing: 'startService() starts a running transport again',
+    ifMissing: 'startService() starts a running transport again, and handlers may be logged as not subscribed',
   },
   shutdownOrder: {
     target: 'NestApplicationContext.prototype.callDestroyHook and callBeforeShutdownHook; close() of the microservice',

@@ -14,7 +14,7 @@ export function patchTransportStarts(prototype: object): void {
     (listen) =>
       async function (...args) {
         const observers = observersByApp.get(this.container?.getModules?.() ?? this) ?? [];
-        for (const observer of observers) observer.onStarting(this.serverInstance, starts.has(this));
+        for (const observer of observers) observer.onStarting(this.serverInstance ?? {}, starts.has(this));
         const starting = listen.apply(this, args);
         if (!starts.has(this)) starts.set(this, starting);
         try {
@@ -48,9 +48,14 @@ export function observeTransportStarts(modules: object, observer: StartObserver)
   observersByApp.set(modules, [...(observersByApp.get(modules) ?? []), observer]);
 }
 
+/** A server of any transport. */
+export interface TransportServer {
+  readonly transportId?: unknown;
+}
+
 interface StartObserver {
   /** @param isRepeated - true if its microservice is already starting or running */
-  onStarting(server: unknown, isRepeated: boolean): void;
+  onStarting(server: TransportServer, isRepeated: boolean): void;
   onListening(): void;
 }
 
@@ -61,6 +66,6 @@ type Method = (this: Microservice, ...args: unknown[]) => Promise<unknown>;
 
 /** The part of NestMicroservice that is used here. */
 interface Microservice {
-  readonly serverInstance?: unknown;
+  readonly serverInstance?: TransportServer;
   readonly container?: { getModules?: () => object };
 }

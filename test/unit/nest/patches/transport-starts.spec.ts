@@ -40,6 +40,16 @@ describe('startService() beside other transports', () => {
     expect(connected).toHaveBeenCalledOnce();
   });
 
+  it('warns once if the app starts the transports again afterwards', async () => {
+    const { app, connect, log } = await createApp();
+    connect();
+    const findWarnings = () => log.filter(({ text }) => text.includes('remove the later startAllMicroservices()'));
+    await startService(app);
+    expect(findWarnings()).toEqual([]);
+    await app.startAllMicroservices();
+    expect(findWarnings()).toHaveLength(1);
+  });
+
   it('shares the outcome of a start that is under way', async () => {
     const { app, connect, log } = await createApp();
     const listen = connect().mockImplementation(() => undefined);

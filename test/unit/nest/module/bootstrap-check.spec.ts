@@ -1,0 +1,174 @@
+// @module-tag slow
+import { Controller } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { EventPattern, MessagePattern, Transport } from '@nestjs/microservices';
+import { broadcast, ServerStan, StanEventPattern, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
+import { describe, expect, it, vi } from 'vitest';
+import { systemClock } from '../../../../lib/core/util/clock.js';
+import { brokers } from '../../../support/brokers.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
+import { collectingLogger, moduleOf, startStanClient } from '../../../support/stan-app.js';
+import { eventually } from '../../../support/wait.js';
+
+const columns = {
+  stan: StanEventPattern('stan'),
+  plain: EventPattern('plain'),
+  grouped: EventPattern('grouped', { queueGroup: 'audit', durableName: 'audit' }),
+  broadcast: StanEventPattern('broadcast', broadcast()),
+  request: MessagePattern('request'),
+  redis: EventPattern('redis', Transport.REDIS),
+};
+
+/** A cell has the runs of a handler for one message, and the advice in the log lines that name it. */
+const once = { runs: 1, logged: [] };
+const quiet = { runs: 0, logged: [] };
+const advises = (text: string, runs = 0) => ({ runs, logged: [expect.stringContaining(text)] });
+const useStart = advises('start the app with startService(app, port)');
+const useStartAll = advises('call app.startAllMicroservices()');
+const useHybrid = advises('use NestFactory.create()');
+const useModule = advises('pass app.get(ServerStan)', 1);
+
+const allOnce = [once, once, once, once, once, quiet];
+const allQuiet = [quiet, quiet, quiet, quiet, quiet, quiet];
+const withoutDefaults = [useModule, useModule, once, once, once, quiet];
+
+const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: 0 } };
+
+/** The statements of a main.ts. The first creates the app. */
+const steps = {
+  create: ({ module, settings }) => NestFactory.create(module, settings),
+  createApplicationContext: ({ module, settings }) => NestFactory.createApplicationContext(module, settings),
+  'createMicroservice(TCP)': (main) => startMicroservice(main, tcp),
+  'createMicroservice(new)': (main) => startMicroservice(main, { strategy: main.createServer() }),
+  'createMicroservice(module)': (main) =>
+    startMicroservice(main, { inject: [ServerStan], useFactory: (strategy) => ({ strategy }) }),
+  'connect(TCP)': ({ app }) => app.connectMicroservice(tcp),
+  'connect(module)': ({ app }) => app.connectMicroservice({ strategy: app.get(ServerStan) }),
+  'connect(new)': ({ app, createServer }) => app.connectMicroservice({ strategy: createServer() }),
+  init: ({ app }) => app.init(),
+  listen: ({ app }) => app.listen(0, '127.0.0.1'),
+  startAll: ({ app }) => app.startAllMicroservices(),
+  startService: ({ app }) => startService(app, 0, '127.0.0.1'),
+  close: ({ app }) => app.close(),
+};
+
+const rows = [
+  ['create, startService', {}, allOnce],
+  ['create, connect(TCP), startService', {}, allOnce],
+  ['create, connect(TCP), startAll, startService', {}, allOnce],
+  ['create, connect(module), startAll, startService', {}, allOnce],
+  ['create, listen', {}, [useStart, useStart, useStart, useStart, useStart, quiet]],
+  // TCP has taken the event handlers that name no transport.
+  ['create, connect(TCP), startAll, listen', {}, [useStart, quiet, quiet, useStart, useStart, quiet]],
+  ['create, connect(TCP), startAll', {}, [useStart, quiet, quiet, useStart, useStart, quiet]],
+  ['create, connect(module), listen, startAll', {}, allOnce],
+  ['create, connect(TCP), connect(module), startAll, listen', {}, allOnce],
+  ['create, connect(module), listen', {}, [useStartAll, useStartAll, useStartAll, useStartAll, useStartAll, quiet]],
+  ['create, connect(new), startAll, listen', {}, withoutDefaults],
+  ['create, connect(TCP), connect(new), startAll, listen', {}, withoutDefaults],
+  ['create, connect(new), startAll, listen', { server: { service: 'orders' } }, allOnce],
+  ['create, connect(new), startAll, listen', { server: { subscription: { queueGroup: false } } }, allOnce],
+  ['createMicroservice(module)', {}, allOnce],
+  ['createMicroservice(new)', {}, withoutDefaults],
+  ['createMicroservice(TCP)', {}, [useHybrid, quiet, quiet, useHybrid, useHybrid, quiet]],
+  ['createApplicationContext', {}, allQuiet],
+  ['create, connect(TCP), init', {}, allQuiet],
+  ['create, listen, close', {}, allQuiet],
+  ['create, listen', { forRoot: { publishOnly: true } }, allQuiet],
+  ['create, startService', { forRoot: { publishOnly: true } }, allQuiet],
+  ['createMicroservice(TCP)', { forRoot: { publishOnly: true } }, allQuiet],
+];
+
+describe('an app with forRoot()', () => {
+  it.each(rows)('handles a message once, advises or stays quiet after %s %j', async (main, options, cells) => {
+    const { app, broker, runs, warnings } = await startApp(main, columns, options);
+    const names = Object.keys(columns);
+    const expected = Object.fromEntries(names.map((name, index) => [name, cells[index]]));
+    const client = await startStanClient(broker);
+    for (const name of names) if (name !== 'request') await client.emitAsync(name, {});
+    if (expected.request.runs > 0) await client.sendAsync('request', {});
+    await eventually(() => names.every((name) => runs[name] >= expected[name].runs));
+    await app.close();
+
+    const toCell = (name) => ({ runs: runs[name], logged: warnings.filter((text) => text.includes(`Orders.${name}`)) });
+    expect(Object.fromEntries(names.map((name) => [name, toCell(name)]))).toEqual(expected);
+    expect(warnings.filter((text) => !text.includes('Orders.'))).toEqual([]);
+  });
+
+  it('names the transport id of a handler whose cluster is not connected', async () => {
+    const { warnings } = await startApp('create, startService', { east: StanEventPattern('a', {}, Symbol('east')) });
+    expect(warnings).toEqual([expect.stringMatching(/^Orders.east will get no events; .*Symbol\(east\)/)]);
+  });
+
+  it.each([
+    ['create, listen', 'plain', { status: 'up' }],
+    ['createMicroservice(TCP)', 'stan', { status: 'up' }],
+    ['create, listen', 'stan', { status: 'down', problems: [expect.stringContaining('startService')] }],
+    [
+      'create, connect(new), startAll, listen',
+      'stan',
+      { status: 'down', problems: [expect.stringContaining('app.get(ServerStan)')] },
+    ],
+  ])('is down only if it serves HTTP without a server that a handler names: %s, %s', async (main, name, stan) => {
+    const { app, warnings } = await startApp(main, { [name]: columns[name] });
+    expect(warnings).toHaveLength(1);
+    await eventually(async () => expect(await app.get(StanHealthIndicator).check()).toMatchObject({ stan }));
+  });
+});
+
+/** Runs the steps of a main.ts, and waits until the app has been checked. */
+async function startApp(main: string, decorators, options = {}) {
+  const broker = await brokers.find(({ name }) => name === 'embedded').start();
+  cleanUpAfterTest(() => broker.close());
+  const { Orders, runs } = createController(decorators);
+  const shared = { servers: broker.url, clusterId: broker.clusterId, answerRequests: true };
+  const imports = [StanModule.forRoot({ ...shared, service: 'orders', ...options.forRoot })];
+  const logger = collectingLogger();
+  const parts = {
+    module: moduleOf({ imports, controllers: [Orders] }),
+    settings: { logger, abortOnError: false },
+    createServer: () => new ServerStan({ ...shared, clientId: 'orders-0', ...options.server }),
+  };
+  const skipGracePeriod = holdGraceTimers();
+  const [first, ...rest] = main.split(', ');
+  const app = await steps[first](parts);
+  cleanUpAfterTest(() => app.close());
+  for (const step of rest) await steps[step]({ ...parts, app });
+  skipGracePeriod();
+  const warnings = logger.lines.filter(({ level }) => level === 'warn' || level === 'error').map(({ text }) => text);
+  return { app, broker, runs, warnings };
+}
+
+async function startMicroservice({ module, settings }, transport) {
+  const app = await NestFactory.createMicroservice(module, { ...settings, ...transport });
+  await app.listen();
+  return app;
+}
+
+function createController(decorators) {
+  @Controller()
+  class Orders {}
+  const runs = {};
+  for (const [name, decorate] of Object.entries(decorators)) {
+    runs[name] = 0;
+    Orders.prototype[name] = () => (runs[name] += 1);
+    decorate(Orders.prototype, name, Object.getOwnPropertyDescriptor(Orders.prototype, name));
+  }
+  return { Orders, runs };
+}
+
+/** Holds the one-second timers until the returned function fires them, so that no result depends on the speed of a start. */
+function holdGraceTimers() {
+  const { startTimer } = systemClock;
+  const held = new Set<() => void>();
+  const spy = vi.spyOn(systemClock, 'startTimer').mockImplementation((ms, callback) => {
+    if (ms !== 1_000) return startTimer(ms, callback);
+    held.add(callback);
+    return { ref: () => undefined, unref: () => undefined, cancel: () => held.delete(callback) };
+  });
+  cleanUpAfterTest(() => spy.mockRestore());
+  return () => {
+    spy.mockRestore();
+    for (const callback of held) callback();
+  };
+}
