@@ -5,7 +5,7 @@ import { systemClock } from '../util/clock.js';
 import { isInstanceActivity } from './activity.js';
 import type { InstanceActivity } from './activity.js';
 import { discoverySubject } from './group-members.js';
-import { hasTypes, toFields } from './reply-fields.js';
+import { hasTypes, parseObject, toFields } from './reply-fields.js';
 import type { Fields } from './reply-fields.js';
 import { decodeProblem, encodeProblem } from './reported-problem.js';
 import type { ReportedProblem } from './reported-problem.js';
@@ -280,14 +280,6 @@ function toFilterPredicate(filter: unknown): ((event: RunningEvent) => boolean) 
   if (!Array.isArray(sequences)) return undefined;
   const wanted = new Set<unknown>(sequences);
   return (event) => event.subject === subject && wanted.has(event.sequence);
-}
-
-function parseObject(data: Uint8Array): Record<string, unknown> {
-  try {
-    return { ...(JSON.parse(Buffer.from(data).toString('utf8')) as object) };
-  } catch {
-    return {};
-  }
 }
 
 function isRunningInstance(value: unknown): value is RunningInstance {

@@ -1,203 +1,160 @@
 import { randomUUID } from 'node:crypto';
 
 import type { Driver } from '../driver/driver.js';
-import { maxRanges } from '../reports/sequence-ranges.js';
+import { getServiceName } from '../reports/channel-info.js';
+import type { LossOwner } from '../reports/lost-events.js';
+import { decodeRanges, encodeRanges } from '../reports/sequence-ranges.js';
 import type { SequenceRange } from '../reports/sequence-ranges.js';
 import type { Clock } from '../util/clock.js';
-import { isInstanceActivity } from './activity.js';
 import { discoverySubject } from './group-members.js';
-import { hasTypes, toFields } from './reply-fields.js';
+import { hasTypes, parseObject, toFields } from './reply-fields.js';
 import type { Fields } from './reply-fields.js';
 
 /**
- * Lets the members of a queue group compare their ledgers, since no broker records which member has acked an event. It
- * also tracks who the members are, including those of earlier releases, which keep no ledger and never reply.
+ * Lets a member of a queue group ask the others about dropped events, since no broker records who has acked an event.
+ *
+ * On STAN every member replies, to the asker's inbox. A JetStream user may have permission only for the discovery
+ * subject, so there a member replies only if it accounts for one of the events.
+ *
+ * Instances of 0.5.0 understand these messages. Their own queries cover all acks and get no reply, as from 0.4.0.
  */
 export class LedgerExchange {
-  private readonly ledgers = new Map<string, SharedLedger>();
-  private readonly rounds = new Map<string, Round>();
-  /** The other instances of each service, by run id, with the time of the last message from each. */
-  private readonly peers = new Map<string, Map<string, number>>();
-  /** Whether the instances that started before this one have been asked to identify themselves. */
-  private knowsPeers = false;
-  private send: (message: object) => void = () => undefined;
+  private readonly ledgers = new Map<string, GroupLedger>();
+  /** The clients that have replied to each open query. The echo of the query counts as this client's reply. */
+  private readonly replies = new Map<string, Set<string>>();
+  private publishData: ReturnType<Driver['openDiscovery']> | undefined;
+  private hasInbox = false;
 
   constructor(
     private readonly own: { readonly runId: string; readonly clientId: string; readonly cluster: string },
+    private readonly driver: DiscoveryDriver,
     private readonly clock: Clock,
   ) {}
 
   /** Returns a driver whose discovery subscription also serves this exchange: an account may limit subscriptions. */
-  share(driver: DiscoveryDriver): DiscoveryDriver {
+  shareDriver(): DiscoveryDriver {
     return {
-      maxDataBytes: (subject, headerBytes) => driver.maxDataBytes(subject, headerBytes),
-      openDiscovery: (subject, onMessage) => {
-        const send = driver.openDiscovery(subject, (data) => {
+      maxDataBytes: (subject, headerBytes) => this.driver.maxDataBytes(subject, headerBytes),
+      openDiscovery: (subject, onMessage) =>
+        (this.publishData = this.driver.openDiscovery(subject, (data) => {
           onMessage(data);
           this.receive(data);
-        });
-        this.send = (message) => {
-          const data = Buffer.from(JSON.stringify({ ...message, cluster: this.own.cluster }));
-          // The server disconnects a client that exceeds max_payload.
-          if (data.length <= (driver.maxDataBytes(discoverySubject, 0) ?? 0)) send(data);
-        };
-        return send;
-      },
+        })),
     };
   }
 
-  register(ledger: SharedLedger): void {
-    this.ledgers.set(ledger.key, ledger);
-    if (!this.peers.has(ledger.service)) this.peers.set(ledger.service, new Map());
-  }
-
-  /** Whether the service may have had another instance since the given time. */
-  mayHavePeers(service: string, sinceMs: number): boolean {
-    return this.listPeers(service, sinceMs).length > 0 || (!this.knowsPeers && sinceMs === -Infinity);
+  /** Call it before subscribing. */
+  join(ledger: GroupLedger, { announce }: { readonly announce: boolean }): void {
+    this.ledgers.set(toKey(ledger.owner), ledger);
+    if (announce) this.send('ledgerJoin', ledger.owner, {});
   }
 
   /**
-   * Asks the other members for their part of a range, which `SharedLedger.merge()` receives. Resolves with whether the
-   * query got through, and every instance that has sent a message since `sinceMs` has replied.
+   * Replies go to `GroupLedger.merge()`. Resolves with whether all expected clients have replied or, without a list,
+   * whether the query got through.
    */
-  async ask({ key, service }: SharedLedger, range: SequenceRange, sinceMs: number): Promise<boolean> {
+  async ask(owner: LossOwner, ranges: readonly SequenceRange[], listExpected?: () => string[]): Promise<boolean> {
     const id = randomUUID();
-    const round: Round = { replied: new Set(), hasEcho: false };
-    const startMs = this.clock.nowMs();
-    this.rounds.set(id, round);
-    // Instances of 0.4.0 reply to an activity query, and so reveal themselves.
-    this.send({
-      ledgerQuery: { ...this.own, id, key, service, ...range },
-      ...(!this.knowsPeers && { activityQuery: id }),
-    });
-    const listSilent = (): [string, number][] =>
-      this.listPeers(service, sinceMs).filter(([runId]) => !round.replied.has(runId));
-    // A busy member replies late, and without its reply the events cannot be reported.
-    for (let waits = 0; waits < maxReplyWaits && (!round.hasEcho || waits === 0 || listSilent().length > 0); waits += 1)
+    const replied = new Set<string>();
+    this.replies.set(id, replied);
+    if (listExpected !== undefined && !this.hasInbox) {
+      this.driver.openDiscovery(toInbox(this.own.runId), (data) => this.receive(data));
+      this.hasInbox = true;
+    }
+    // Instances of 0.5.0 read only `from` and `to`.
+    const from = ranges.reduce((min, range) => Math.min(min, range.from), Infinity);
+    const to = ranges.reduce((max, range) => Math.max(max, range.to), 0);
+    this.send('ledgerQuery', owner, { id, from, to, ranges: encodeRanges(ranges), hasInbox: this.hasInbox });
+    const isComplete = (): boolean => (listExpected?.() ?? [this.own.clientId]).every((client) => replied.has(client));
+    // Even a sole member waits once, since a redelivery may be on its way.
+    for (let waits = 0; waits === 0 || (waits < maxReplyWaits && !isComplete()); waits += 1)
       await new Promise<void>((resolve) => void this.clock.startTimer(replyWaitMs, resolve).unref());
-    this.rounds.delete(id);
-    if (!round.hasEcho) return false;
-    const silent = listSilent();
-    // An instance that is still running replies to the next activity query.
-    for (const [runId, atMs] of silent) if (atMs <= startMs) this.peers.get(service)?.delete(runId);
-    this.knowsPeers = silent.length === 0;
-    return silent.length === 0;
+    this.replies.delete(id);
+    return isComplete();
   }
 
-  /** Sends a part unasked: a loss, or the last state of a member that stops. */
-  publish({ key, service }: Pick<SharedLedger, 'key' | 'service'>, part: LedgerPart, header: object = {}): void {
-    const lists = Object.entries(part).map(([name, ranges]) => [name, encodeRanges(ranges)] as const);
-    this.send({ ledgerPart: { ...this.own, key, service, ...header, ...Object.fromEntries(lists) } });
+  /** Sends a part to all members: a loss, or the last state of a member that stops. */
+  publish(owner: LossOwner, part: LedgerPart): void {
+    this.send('ledgerPart', owner, encodePart(part));
   }
 
   /** Call it after the last ack. */
   leave(): void {
-    for (const ledger of this.ledgers.values()) this.publish(ledger, ledger.describeLast());
-    if (this.ledgers.size > 0) this.send({ ledgerEnd: this.own.runId });
+    for (const ledger of this.ledgers.values()) this.publish(ledger.owner, ledger.describeLast());
   }
 
-  private listPeers(service: string, sinceMs: number): [string, number][] {
-    return [...(this.peers.get(service) ?? [])].filter(([, atMs]) => atMs >= sinceMs);
-  }
-
-  private addPeer(runId: unknown, service: unknown): void {
-    const peers = this.peers.get(service as string);
-    if (typeof runId === 'string' && runId !== this.own.runId && peers !== undefined && peers.size < maxPeers)
-      peers.set(runId.slice(0, maxIdLength), this.clock.nowMs());
+  private send(type: string, owner: LossOwner, fields: Fields, subject = discoverySubject): void {
+    const body = { ...this.own, key: toKey(owner), service: getServiceName(owner), ...fields };
+    const data = Buffer.from(JSON.stringify({ [type]: body, cluster: this.own.cluster }));
+    // The server disconnects a client that exceeds max_payload.
+    if (data.length <= (this.driver.maxDataBytes(subject, 0) ?? 0)) this.publishData?.(data, subject);
   }
 
   private receive(data: Uint8Array): void {
-    if (this.ledgers.size === 0) return;
-    let message: Fields;
-    try {
-      message = toFields(JSON.parse(Buffer.from(data).toString('utf8')));
-    } catch {
-      return;
-    }
-    const { cluster, presence, activityReply, activity, ledgerQuery, ledgerPart, ledgerEnd } = message;
-    if (this.rounds.has(activityReply as string) && isInstanceActivity(activity))
-      for (const { service } of activity.handlers) this.addPeer(activity.runId, service);
-    if (cluster !== this.own.cluster) return;
-    const { runId, services } = toFields(presence);
-    if (Array.isArray(services)) for (const service of services) this.addPeer(runId, service);
-    if (ledgerQuery !== undefined) this.reply(toFields(ledgerQuery));
-    if (ledgerPart !== undefined) this.merge(toFields(ledgerPart));
-    if (typeof ledgerEnd === 'string') for (const peers of this.peers.values()) peers.delete(ledgerEnd);
+    const { cluster, ledgerJoin, ledgerQuery, ledgerPart } = parseObject(data);
+    const fields = toFields(ledgerJoin ?? ledgerQuery ?? ledgerPart);
+    const { id, runId, clientId, key } = fields;
+    const ledger = this.ledgers.get(key as string);
+    if (ledger === undefined || cluster !== this.own.cluster || !hasTypes([runId, clientId], [])) return;
+    const client = (clientId as string).slice(0, maxClientIdLength);
+    const replied = this.replies.get(id as string)?.add(client);
+    if (runId === this.own.runId) return;
+    if (ledgerJoin !== undefined) ledger.joined(client);
+    else if (ledgerQuery !== undefined) this.reply(ledger, fields);
+    else if (id === undefined || replied !== undefined) ledger.merge(decodePart(fields), client);
   }
 
-  private reply({ id, runId, key, service, from, to }: Fields): void {
-    if (!hasTypes([id, runId, key, service], [from, to])) return;
-    const round = this.rounds.get(id as string);
-    if (round !== undefined) round.hasEcho = true;
-    if (runId === this.own.runId || !this.peers.has(service as string)) return;
-    this.addPeer(runId, service);
-    // An instance of the service that lacks the handler has none of its events.
-    const part = this.ledgers.get(key as string)?.describe({ from, to } as SequenceRange) ?? {};
-    this.publish({ key, service } as SharedLedger, part, { id });
-  }
-
-  private merge(fields: Fields): void {
-    const { id, runId, clientId, key, service } = fields;
-    if (runId === this.own.runId || !hasTypes([runId, clientId, key, service], [])) return;
-    const lists = partNames.map((name) => [name, decodeRanges(fields[name] ?? [])] as const);
-    if (lists.some(([, ranges]) => ranges === undefined)) return;
-    this.addPeer(runId, service);
-    this.rounds.get(id as string)?.replied.add(runId as string);
-    this.ledgers.get(key as string)?.merge(Object.fromEntries(lists), clientId as string);
+  private reply(ledger: GroupLedger, { id, runId, ranges, hasInbox }: Fields): void {
+    const asked = decodeRanges(ranges);
+    // The run id becomes part of a subject.
+    if (asked === undefined || !/^[\w-]{1,64}$/.test(runId as string)) return;
+    const part = ledger.describe(asked);
+    const reply = { id, ...encodePart(part) };
+    if (hasInbox === true) this.send('ledgerPart', ledger.owner, reply, toInbox(runId as string));
+    else if (listNames.some((name) => part[name]?.[0] !== undefined)) this.send('ledgerPart', ledger.owner, reply);
   }
 }
 
-export interface SharedLedger {
-  /** Identifies the subscription across instances. */
-  readonly key: string;
-  readonly service: string;
-  describe(range: SequenceRange): LedgerPart;
+export interface GroupLedger {
+  readonly owner: LossOwner;
+  describe(ranges: readonly SequenceRange[]): LedgerPart;
   describeLast(): LedgerPart;
+  joined(clientId: string): void;
   merge(part: LedgerPart, clientId: string): void;
 }
 
 /**
- * What a member knows. Each list is in order.
- * - `received`: some member has received these. STAN only.
- * - `earlier`: these precede its first event, so an earlier run with its client id may have received them. STAN only.
- * - `acked`: it has acked these.
- * - `held`: these are waiting or running in it.
- * - `left`: it stops, and leaves these unacked.
- * - `lost`: these were dropped while they waited for a redelivery.
+ * The events that a member accounts for.
+ * - `received`: some member has received them. STAN only.
+ * - `earlier`: an earlier process with its client id may have received them. Sent only by 0.5.0.
+ * - `acked`: some member has acked them.
+ * - `held`: they are waiting or running in this member.
+ * - `left`: the member stops, and leaves them unacked. The oldest was stored at `leftSinceNs`.
+ * - `lost`: they were dropped while they waited for a redelivery.
  */
-export type LedgerPart = Partial<Record<(typeof partNames)[number], readonly SequenceRange[]>>;
+export interface LedgerPart extends Partial<Record<(typeof listNames)[number], readonly SequenceRange[]>> {
+  readonly leftSinceNs?: number;
+}
 
-const partNames = ['received', 'earlier', 'acked', 'held', 'left', 'lost'] as const;
+const listNames = ['received', 'earlier', 'acked', 'held', 'left', 'lost'] as const;
 
 type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 
-interface Round {
-  readonly replied: Set<string>;
-  /** Without the echo of its own query, silence may mean a lost connection or a missing permission. */
-  hasEcho: boolean;
+const replyWaitMs = 2_000;
+const maxReplyWaits = 4;
+const maxClientIdLength = 500;
+
+const toKey = (owner: LossOwner): string => JSON.stringify([owner.subject, owner.queueGroup, owner.durableName]);
+
+const toInbox = (runId: string): string => `${discoverySubject}.${runId}`;
+
+function encodePart({ leftSinceNs, ...lists }: LedgerPart): Fields {
+  const encoded = Object.entries(lists).map(([name, ranges]) => [name, encodeRanges(ranges)] as const);
+  return { ...Object.fromEntries(encoded), leftSinceNs };
 }
 
-const replyWaitMs = 1_000;
-const maxReplyWaits = 8;
-
-/** Any client can publish on the discovery subject. */
-const maxPeers = 1_000;
-const maxIdLength = 64;
-
-/** Each range as its distance from the previous one and its length, which takes a few bytes. */
-function encodeRanges(ranges: readonly SequenceRange[]): number[] {
-  return ranges.flatMap(({ from, to }, index) => [from - (ranges[index - 1]?.to ?? 0), to - from]);
-}
-
-function decodeRanges(value: unknown): SequenceRange[] | undefined {
-  if (!Array.isArray(value) || !hasTypes([], value) || value.length > 8 * maxRanges) return undefined;
-  const numbers = value as number[];
-  const ranges: SequenceRange[] = [];
-  for (let index = 0; index < numbers.length; index += 2) {
-    const [distance = -1, length = -1] = numbers.slice(index, index + 2);
-    if (distance < 0 || length < 0) return undefined;
-    const from = (ranges.at(-1)?.to ?? 0) + distance;
-    ranges.push({ from, to: from + length });
-  }
-  return ranges;
+function decodePart(fields: Fields): LedgerPart {
+  const lists = listNames.map((name) => [name, decodeRanges(fields[name])] as const);
+  const { leftSinceNs } = fields;
+  return { ...Object.fromEntries(lists), ...(typeof leftSinceNs === 'number' && { leftSinceNs }) };
 }

@@ -7,3 +7,11 @@ export const toFields = (value: unknown): Fields => (value ?? {}) as Fields;
 export function hasTypes(texts: readonly unknown[], integers: readonly unknown[]): boolean {
   return texts.every((field) => typeof field === 'string') && integers.every(Number.isSafeInteger);
 }
+
+export function parseObject(data: Uint8Array): Record<string, unknown> {
+  try {
+    return { ...(JSON.parse(Buffer.from(data).toString('utf8')) as object) };
+  } catch {
+    return {};
+  }
+}

@@ -6,9 +6,22 @@ export interface SequenceRange {
 /** A set of sequences that takes memory per gap. When it is full, it forgets its lowest sequences. */
 export class SequenceRanges {
   /** Whether a sequence up to here was added is unknown. */
-  forgottenTo = 0;
+  private forgottenTo = 0;
   /** In order; they never touch. */
   private readonly ranges: { from: number; to: number }[] = [];
+
+  constructor(private readonly capacity = maxRanges) {}
+
+  /** A set that forgets nothing. The ranges may overlap. */
+  static from(ranges: readonly SequenceRange[]): SequenceRanges {
+    const set = new SequenceRanges(Infinity);
+    for (const { from, to } of ranges) set.add(from, to);
+    return set;
+  }
+
+  has(sequence: number): boolean {
+    return (this.ranges[this.findIndex(sequence)]?.from ?? Infinity) <= sequence;
+  }
 
   add(from: number, to = from): void {
     const { ranges } = this;
@@ -22,8 +35,8 @@ export class SequenceRanges {
     while ((ranges[end]?.from ?? Infinity) <= to + 1) end += 1;
     const joined = { from: Math.min(from, ranges[start]?.from ?? from), to: Math.max(to, ranges[end - 1]?.to ?? to) };
     ranges.splice(start, end - start, joined);
-    if (ranges.length <= maxRanges) return;
-    const forgotten = ranges.splice(0, maxRanges / 4);
+    if (ranges.length <= this.capacity) return;
+    const forgotten = ranges.splice(0, this.capacity / 4);
     this.forgottenTo = Math.max(this.forgottenTo, forgotten.at(-1)?.to ?? 0);
   }
 
@@ -34,6 +47,12 @@ export class SequenceRanges {
       .slice(this.findIndex(from), this.findIndex(to) + 1)
       .filter((range) => range.from <= to)
       .map((range) => ({ from: Math.max(from, range.from), to: Math.min(to, range.to) }));
+  }
+
+  /** Like `listPresent()`, plus the forgotten sequences. */
+  listPossible({ from, to }: SequenceRange): SequenceRange[] {
+    const forgotten = from <= this.forgottenTo ? [{ from, to: Math.min(to, this.forgottenTo) }] : [];
+    return [...forgotten, ...this.listPresent({ from, to })];
   }
 
   /** The parts of a range that were certainly never added. */
@@ -72,6 +91,25 @@ export function toRanges(sequences: readonly number[]): SequenceRange[] {
     const last = ranges.at(-1);
     if (last?.to === sequence - 1) last.to = sequence;
     else ranges.push({ from: sequence, to: sequence });
+  }
+  return ranges;
+}
+
+/** Each range as its distance from the previous one and its length, which takes a few bytes. */
+export function encodeRanges(ranges: readonly SequenceRange[]): number[] {
+  const merged = SequenceRanges.from(ranges).listPresent({ from: 0, to: Infinity });
+  return merged.flatMap(({ from, to }, index) => [from - (merged[index - 1]?.to ?? 0), to - from]);
+}
+
+/** Returns `undefined` for anything that `encodeRanges()` cannot have written. */
+export function decodeRanges(value: unknown): SequenceRange[] | undefined {
+  if (!Array.isArray(value) || !value.every(Number.isSafeInteger)) return undefined;
+  const ranges: SequenceRange[] = [];
+  for (let index = 0; index < value.length; index += 2) {
+    const [distance = -1, length = -1] = value.slice(index, index + 2) as number[];
+    const from = (ranges.at(-1)?.to ?? 0) + distance;
+    if (distance < 0 || length < 0 || !Number.isSafeInteger(from + length)) return undefined;
+    ranges.push({ from, to: from + length });
   }
   return ranges;
 }

@@ -7,7 +7,7 @@ import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/r
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
-import { isGapFromTtl } from './delayed/expired-events.js';
+import { estimateUnsentSinceMs, getDroppedBeforeMs } from './retention-limits.js';
 import { isScheduleStream } from './delayed/schedule.js';
 import {
   getServerTimeMs,
@@ -268,7 +268,8 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
     subscriptions: consumers.map((consumer) => {
       const read = getFilterSubjects(consumer, stream);
       const pattern = read.includes(subject) ? undefined : read.find((one) => covers(one, subject));
-      const dropped = isOnlyOne && !isGapFromTtl(stream, consumer) ? state.first_seq - 1 : 0;
+      const isAtLimit = estimateUnsentSinceMs(stream, consumer) <= getDroppedBeforeMs(stream);
+      const dropped = isOnlyOne && isAtLimit ? state.first_seq - 1 : 0;
       const info = toSubscription(name, consumer, dropped);
       return pattern === undefined ? info : { ...info, pattern };
     }),

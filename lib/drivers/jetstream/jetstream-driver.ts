@@ -279,14 +279,14 @@ export class JetStreamDriver implements Driver {
     });
   }
 
-  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void {
+  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer, to?: string) => void {
     this.serverErrors.allow(subject);
     const callback = (error: Error | null, { data }: NatsMessage): void => {
       if (error === null) onMessage(data);
     };
     this.connection?.subscribe(subject, { callback });
-    return (data) => {
-      if (this.isUp) this.flushedConnection().publish(subject, data);
+    return (data, to = subject) => {
+      if (this.isUp) this.flushedConnection().publish(to, data);
     };
   }
 

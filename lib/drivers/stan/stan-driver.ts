@@ -142,12 +142,12 @@ export class StanDriver implements Driver {
     return this.subscriptions.add(request, onMessage).finally(() => this.reportIfConnected());
   }
 
-  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer) => void {
+  openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer, to?: string) => void {
     this.session?.subscribeCore(subject, onMessage);
     this.reconnector.on(({ type }) => {
       if (type === 'sessionRestored') this.session?.subscribeCore(subject, onMessage);
     });
-    return (data) => this.session?.publishCore(subject, data);
+    return (data, to = subject) => this.session?.publishCore(to, data);
   }
 
   /** STAN has no request to create a channel, but creates one for its first subscriber. */

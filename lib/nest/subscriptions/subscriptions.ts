@@ -83,7 +83,7 @@ export class Subscriptions {
     this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.listProblems()));
     const { clientId } = options.connection;
     const cluster = getQueriedCluster(options.connection);
-    this.ledgers = new LedgerExchange({ runId: this.runId, clientId, cluster }, clock);
+    this.ledgers = new LedgerExchange({ runId: this.runId, clientId, cluster }, driver, clock);
     this.startup = new Startup(context, this.problems);
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     this.publisher = new DeadLetterPublisher(driver, publish);
@@ -151,7 +151,7 @@ export class Subscriptions {
     const startedAtMs = systemClock.nowMs();
     const describeRun = () => ({ runId: presence.runId, uptimeMs: Math.round(systemClock.nowMs() - startedAtMs) });
     const announce = serveFailingEvents(
-      this.ledgers.share(this.driver),
+      this.ledgers.shareDriver(),
       getQueriedCluster(options.connection),
       (filter) => ({ ...describeInstance(options, handlers.map(describe), listProblems(), filter), ...describeRun() }),
       () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),

@@ -29,7 +29,6 @@
  * - `once`: a run's time counts from its delivery, and a handover takes 1.1 s off the ack wait. An event that was
  *   unacked during a pause may have less of it left.
  * - `exclusive`: any loss of contact of either instance excuses it, since a new session gives up the events of the old one.
- * - `loss`: events that were dropped before the first delivery are not reported.
  * - `log`: an event may be blamed after four deliveries to other instances or during a pause.
  * - `delay`: only the instance in which an event has failed knows its delay.
  * - `idle`: an instance only has to start some event every two ack waits, or with a rate limit, some instance has to. A
@@ -72,6 +71,15 @@ it.each([
 
 /** Random days are small, so they seldom reach these situations. */
 const days = {
+  'a pause directly follows a loss': {
+    instances: 1,
+    runMs: 5,
+    retention: { maxMessages: 10 },
+    episodes: [
+      { type: 'burst', atMs: 100, count: 100, keys: 1, gapMs: 0 },
+      { type: 'pause', atMs: 500, forMs: ackWaitMs },
+    ],
+  },
   'a large backlog follows an outage': {
     instances: 2,
     runMs: 1_700,

@@ -2,10 +2,10 @@ import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { Retention } from '../../../core/reports/lost-events.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { getDroppedBeforeMs } from '../delayed/expired-events.js';
 import { getServerTimeMs, hasEvents, JetStreamApiError } from '../jetstream-api.js';
 import type { ConsumerInfo, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
+import { getDroppedBeforeMs, hasLimits } from '../retention-limits.js';
 import { AckPendingLimit } from './ack-pending-limit.js';
 import type { AckSender } from './ack-sender.js';
 import { ConsumerNotices } from './consumer-notices.js';
@@ -21,7 +21,7 @@ import { priorityGroup } from './pinned-client.js';
 import { heartbeatMs } from './pull-requests.js';
 import type { PullRequests, RequestHost } from './pull-requests.js';
 import type { Resequencer } from './resequencer.js';
-import { hasLimits, SkippedEvents } from './skipped-events.js';
+import { SkippedEvents } from './skipped-events.js';
 import type { StreamIndex } from './stream-index.js';
 
 export interface BindingHost extends RequestHost {
@@ -137,7 +137,7 @@ export class ConsumerBinding {
   /** Records a delivery. Returns false if the event has to wait for earlier events in another stream. */
   arrived(message: JetStreamMessage, ackSubject: AckSubject): boolean {
     this.expectedDeliveries += 1;
-    this.skipped?.arrived(ackSubject);
+    this.skipped?.arrived(ackSubject, message.size);
     this.idleChecks.requireFullCheck();
     return this.followed.arrived(message);
   }
@@ -220,6 +220,13 @@ export class ConsumerBinding {
 
   /** Call it after the subscription has nakked its unacked events. Never rejects. */
   async leave(unackedCount: number): Promise<void> {
+    const { skipped, host } = this;
+    // No later subscription can see these gaps. A shutdown does not wait for the reply.
+    if (skipped?.needsCheck === true && host.isReady())
+      host.api.streamInfo(this.streamName).then(
+        (stream) => this.request.onLost?.(skipped.takeLost(stream)),
+        () => undefined,
+      );
     if (this.request.durableName === undefined) await this.remove(unackedCount);
     else await this.keepDeferred();
     this.subscription.group?.removeReader(this.consumer, this.expectedDeliveries);
@@ -231,7 +238,6 @@ export class ConsumerBinding {
     const isFirst = this.stream === undefined;
     const isReading = this.subscription.requests.isOpen();
     this.idleChecks.requireFullCheck();
-    this.skipped?.beginCheck();
     const lookup = await followed.find();
     const { stream, consumer: found } = lookup;
     let newStart: NewStart | undefined;

@@ -94,6 +94,11 @@ export class JetStreamMessage implements DriverMessage {
     return this.redeliveryCount > 0;
   }
 
+  /** The bytes of the whole command, which is a little more than the stream stores. */
+  get size(): number {
+    return this.to - this.from;
+  }
+
   get data(): Buffer {
     return this.bytes.subarray(this.dataFrom, this.dataTo);
   }

@@ -1,9 +1,9 @@
 import { covers, isPattern } from '../../../core/options/subject-patterns.js';
 import type { LostRange } from '../../../core/reports/lost-events.js';
 import { nsPerMs } from '../../../core/util/clock.js';
-import { getDroppedBeforeMs, isGapFromTtl } from '../delayed/expired-events.js';
 import { getLastDelivered, getServerTimeMs } from '../jetstream-api.js';
 import type { ConsumerInfo, StreamConfig, StreamInfo } from '../jetstream-api.js';
+import { estimateUnsentSinceMs, getDroppedBeforeMs, hasLimits, isFullWith } from '../retention-limits.js';
 import type { AckSubject } from './jetstream-message.js';
 
 /**
@@ -14,129 +14,138 @@ import type { AckSubject } from './jetstream-message.js';
  * In a stream with other subjects, sequences prove nothing. There it compares the deliveries with an earlier backlog.
  */
 export class SkippedEvents {
-  private consumerCreated: string | undefined;
-  private isWholeStream = false;
-  private canCountBacklog = false;
-  private sequence = 0;
-  /** The consumer's deliveries at `sequence`, plus the redeliveries that have arrived since. */
-  private deliveries = 0;
-  private lastDelivery = 0;
-  /** The events that were waiting at some time, less the deliveries since. */
-  private backlog: Backlog | undefined;
-  /** No event after `sequence` was stored before this time. */
-  private sinceMs = 0;
-  private isBehind = false;
+  private source: { readonly created: string; readonly method: Method } | undefined;
+  private position: Position = { sequence: 0, deliveries: 0, redeliveries: 0, sinceMs: 0 };
+  /** `unmeasured` if a delivery has shown that more events are waiting. */
+  private backlog: Backlog | 'unmeasured' | undefined;
   private gaps: Gap[] = [];
-  private readyCount = 0;
 
   constructor(private readonly subject: string) {}
 
   get needsCheck(): boolean {
-    return this.gaps.length > 0 || (this.isBehind && this.canCountBacklog && this.backlog === undefined);
+    return this.gaps.length > 0 || this.backlog === 'unmeasured';
   }
 
-  arrived({ sequence, consumerSequence, deliveries, timestampNs, hasMore }: AckSubject): void {
-    if (!(consumerSequence > this.lastDelivery)) return;
-    this.lastDelivery = consumerSequence;
+  arrived({ sequence, consumerSequence, deliveries, timestampNs, hasMore }: AckSubject, eventBytes: number): void {
+    const { position, backlog } = this;
+    if (!(consumerSequence > position.deliveries)) return;
     if (deliveries > 1) {
-      this.deliveries += 1;
+      position.redeliveries += 1;
       return;
     }
-    this.isBehind = hasMore;
-    if (this.backlog !== undefined && timestampNs > this.backlog.untilNs)
-      this.endBacklog(sequence - 1, consumerSequence - 1);
-    this.advance(sequence, consumerSequence, sequence - 1);
-    this.sinceMs = timestampNs / nsPerMs;
+    const endsBacklog = typeof backlog === 'object' && timestampNs > backlog.untilNs;
+    this.findGap(sequence - 1, consumerSequence - 1, endsBacklog, eventBytes);
+    this.position = { sequence, deliveries: consumerSequence, redeliveries: 0, sinceMs: timestampNs / nsPerMs };
+    if (this.source?.method === 'backlog' && typeof this.backlog !== 'object')
+      this.backlog = hasMore ? 'unmeasured' : undefined;
   }
 
-  /** Call it before the stream is requested: only a later state of the stream can explain a gap. */
-  beginCheck(): void {
-    this.readyCount = this.gaps.length;
-  }
-
-  /** Returns the lost events in order. */
+  /** Returns the lost events in order. The consumer must have been read before the stream. */
   check(stream: StreamInfo, consumer: ConsumerInfo, isReading: boolean): LostRange[] {
-    const { config, state } = stream;
-    const { stream_seq: sequence, consumer_seq: deliveries } = consumer.delivered;
-    const gaps = this.gaps.splice(0, this.readyCount);
-    const isSame = consumer.created === this.consumerCreated;
-    const wasWholeStream = this.isWholeStream;
-    this.consumerCreated = consumer.created;
-    this.isWholeStream = isWholeStream(config, this.subject);
-    this.canCountBacklog = !this.isWholeStream && hasLimits(config) && !((config.max_msgs_per_subject ?? 0) > 0);
-    // A server that has restarted may have set the consumer back.
-    if (!isSame || !isReading || wasWholeStream !== this.isWholeStream) {
-      this.sequence = sequence;
-      this.deliveries = this.lastDelivery = deliveries;
-      this.backlog = undefined;
-    } else if (deliveries >= this.lastDelivery) {
-      this.lastDelivery = deliveries;
-      if (consumer.num_pending === 0) this.endBacklog(sequence, deliveries);
-      this.advance(sequence, deliveries, sequence);
-    }
-    const oldestMs = state.messages === 0 ? getServerTimeMs(stream) : Date.parse(state.first_ts ?? '');
-    if (sequence + 1 >= state.first_seq && (!isSame || oldestMs > this.sinceMs)) this.sinceMs = oldestMs || 0;
+    const { created, delivered, num_pending: pending } = consumer;
+    const { stream_seq: sequence, consumer_seq: deliveries } = delivered;
+    const { first_seq: first } = stream.state;
+    const method = chooseMethod(stream.config, this.subject);
+    const isSame = created === this.source?.created && method === this.source.method;
+    this.source = { created, method };
     if (!isSame) this.gaps = [];
-    this.isBehind = false;
-    if (this.canCountBacklog && consumer.num_pending > 0) {
-      const untilNs = (getServerTimeMs(consumer) + clockSkewMs) * nsPerMs;
-      const { sinceMs } = this;
-      this.backlog ??= { from: sequence + 1, sinceMs, untilNs, deliveries: deliveries + consumer.num_pending };
+    // A server that has restarted may have set the consumer back.
+    const isContinuous = isSame && isReading;
+    if (!isContinuous || this.backlog === 'unmeasured') this.backlog = undefined;
+    if (!isContinuous || deliveries >= this.position.deliveries + this.position.redeliveries) {
+      if (isContinuous) this.findGap(sequence, deliveries, pending === 0, 0);
+      const knownMs = isSame ? this.position.sinceMs : estimateUnsentSinceMs(stream, consumer);
+      const oldestMs = pending === 0 ? getServerTimeMs(consumer) : Date.parse(stream.state.first_ts ?? '');
+      const sinceMs = getLastDelivered(consumer) + 1 >= first && oldestMs > knownMs ? oldestMs : knownMs;
+      this.position = { sequence, deliveries, redeliveries: 0, sinceMs };
     }
-    const droppedBeforeMs = getDroppedBeforeMs(stream);
-    // A gap behind the first event was left by a TTL or by an operator.
-    return (isSame ? gaps : [])
-      .filter(({ from, sinceMs }) => from < state.first_seq && sinceMs <= droppedBeforeMs)
-      .map((gap) => (this.isWholeStream ? { ...gap, to: Math.min(gap.to, state.first_seq - 1) } : gap));
+    if (method === 'backlog' && pending > 0) {
+      const untilNs = (getServerTimeMs(consumer) + clockSkewMs) * nsPerMs;
+      const { sinceMs } = this.position;
+      this.backlog ??= { from: sequence + 1, sinceMs, untilNs, deliveries: deliveries + pending };
+    }
+    // A gap beyond the consumer's position is newer than this state of the stream.
+    return this.takeLost(stream, isContinuous ? sequence : Infinity);
+  }
+
+  /** Removes the gaps up to a sequence, and returns those that a limit has caused. */
+  takeLost(stream: StreamInfo, upTo = Infinity): LostRange[] {
+    const lastDropped = this.source?.method === 'sequences' ? stream.state.first_seq - 1 : Infinity;
+    return this.gaps
+      .splice(0, this.gaps.filter(({ to }) => to <= upTo).length)
+      .filter((gap) => isDroppedByLimit(gap, stream))
+      .map((gap) => ({ ...gap, to: Math.min(gap.to, lastDropped) }));
   }
 
   /** The dropped events that a consumer has not reached yet. */
   findUnsent(stream: StreamInfo, consumer: ConsumerInfo): LostRange | undefined {
     const unsent = { from: getLastDelivered(consumer) + 1, to: stream.state.first_seq - 1 };
-    return this.isWholeStream && unsent.from <= unsent.to && !isGapFromTtl(stream, consumer) ? unsent : undefined;
+    const isDropped = unsent.from <= unsent.to && this.position.sinceMs <= getDroppedBeforeMs(stream);
+    return this.source?.method === 'sequences' && isDropped ? unsent : undefined;
   }
 
-  private advance(sequence: number, deliveries: number, gapEnd: number): void {
-    const count = sequence - this.sequence - (deliveries - this.deliveries);
-    if (count > 0 && this.isWholeStream) this.addGap(this.sequence + 1, gapEnd, count, this.sinceMs);
-    this.sequence = sequence;
-    this.deliveries = deliveries;
+  /** Records a gap if the consumer has reached the sequence `to` with too few deliveries. */
+  private findGap(to: number, deliveries: number, endsBacklog: boolean, eventBytes: number): void {
+    const { position, backlog } = this;
+    const add = (from: number, count: number, sinceMs: number): void => {
+      if (count > 0 && this.gaps.length < maxGaps)
+        this.gaps.push({ from, to, sinceMs, eventBytes, exceptCount: Math.max(0, to - from + 1 - count) });
+    };
+    if (this.source?.method === 'sequences') {
+      const sentCount = deliveries - position.deliveries - position.redeliveries;
+      add(position.sequence + 1, to - position.sequence - sentCount, position.sinceMs);
+    } else if (endsBacklog && typeof backlog === 'object') {
+      add(backlog.from, backlog.deliveries - deliveries, backlog.sinceMs);
+      this.backlog = undefined;
+    }
   }
+}
 
-  private endBacklog(sequence: number, deliveries: number): void {
-    const { backlog } = this;
-    this.backlog = undefined;
-    if (backlog !== undefined && backlog.deliveries > deliveries)
-      this.addGap(backlog.from, sequence, backlog.deliveries - deliveries, backlog.sinceMs);
-  }
+/** What the number of deliveries is compared with. */
+type Method = 'sequences' | 'backlog' | 'none';
 
-  private addGap(from: number, to: number, count: number, sinceMs: number): void {
-    if (this.gaps.length < maxGaps)
-      this.gaps.push({ from, to, sinceMs, exceptCount: Math.max(0, to - from + 1 - count) });
-  }
+interface Position {
+  readonly sequence: number;
+  /** The consumer's deliveries at `sequence`. */
+  readonly deliveries: number;
+  /** The redeliveries that have arrived here since. */
+  redeliveries: number;
+  /** No event after `sequence` was stored before this time. */
+  readonly sinceMs: number;
 }
 
 interface Gap extends Required<LostRange> {
   /** None of its events was stored before this time. */
   readonly sinceMs: number;
+  /** The size of the event after it; 0 if unknown. */
+  readonly eventBytes: number;
 }
 
+/** The events that were waiting at `untilNs`. The consumer has sent them all when it reaches `deliveries`. */
 interface Backlog extends Pick<Gap, 'from' | 'sinceMs'> {
   readonly untilNs: number;
   readonly deliveries: number;
 }
 
-export function hasLimits(config: StreamConfig): boolean {
-  return [config.max_msgs, config.max_bytes, config.max_age, config.max_msgs_per_subject].some((max = 0) => max > 0);
+function chooseMethod(config: StreamConfig, subject: string): Method {
+  const { subjects = [], max_msgs_per_subject: perSubject = 0 } = config;
+  const isWholeStream =
+    subjects.length > 0 && subjects.every((each) => each === subject || (!isPattern(each) && covers(subject, each)));
+  // With several subjects, a limit per subject replaces old events on purpose.
+  if (perSubject > 0 && (isPattern(subject) || !isWholeStream)) return 'none';
+  if (isWholeStream) return 'sequences';
+  return hasLimits(config) ? 'backlog' : 'none';
 }
 
-/** With several subjects, a limit per subject replaces old events on purpose. */
-function isWholeStream(
-  { subjects = [], max_msgs_per_subject: perSubject = 0 }: StreamConfig,
-  subject: string,
-): boolean {
-  if (isPattern(subject) && perSubject > 0) return false;
-  return subjects.length > 0 && subjects.every((one) => one === subject || (!isPattern(one) && covers(subject, one)));
+function isDroppedByLimit({ from, to, sinceMs, eventBytes }: Gap, stream: StreamInfo): boolean {
+  const { config, state } = stream;
+  // A limit drops the oldest event first.
+  if (from >= state.first_seq) return false;
+  if (sinceMs <= getDroppedBeforeMs(stream)) return true;
+  // Acks remove events from such a stream, so it may have been full with the events that followed the gap.
+  const laterCount = state.last_seq - to;
+  const averageBytes = state.messages > 0 ? state.bytes / state.messages : eventBytes;
+  return (config.retention ?? 'limits') !== 'limits' && isFullWith(config, laterCount, laterCount * averageBytes);
 }
 
 const maxGaps = 50_000;

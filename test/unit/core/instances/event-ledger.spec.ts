@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { DriverMessage } from '../../../../lib/core/driver/driver.js';
 import { EventLedger } from '../../../../lib/core/instances/event-ledger.js';
+import { discoverySubject } from '../../../../lib/core/instances/group-members.js';
 import { LedgerExchange } from '../../../../lib/core/instances/ledger-exchange.js';
 import { LostEvents } from '../../../../lib/core/reports/lost-events.js';
 import { systemClock } from '../../../../lib/core/util/clock.js';
@@ -8,8 +9,13 @@ import type { Clock } from '../../../../lib/core/util/clock.js';
 
 /** The members of one queue group, on a discovery subject that delivers at once. */
 function createGroup(broker: 'stan' | 'jetstream') {
-  const listeners = new Set<(data: Uint8Array) => void>();
-  const broadcast = (data: Uint8Array) => [...listeners].forEach((listener) => listener(data));
+  const listeners = new Set<(data: Uint8Array, subject: string) => void>();
+  /** The type of each message on the shared subject. */
+  const shared: string[] = [];
+  const broadcast = (data: Uint8Array, subject = discoverySubject) => {
+    if (subject === discoverySubject) shared.push(String(data).split('"')[1]!);
+    for (const listener of [...listeners]) listener(data, subject);
+  };
   const channel = { firstSequence: 1, ackFloor: 0, droppedBeforeMs: Infinity, members: [] as string[] };
   let nowMs = 0;
   const clock: Clock = {
@@ -17,21 +23,23 @@ function createGroup(broker: 'stan' | 'jetstream') {
     nowMs: () => (nowMs += 1),
     startTimer: (_ms, callback) => systemClock.startTimer(0, callback),
   };
-  const announce = (runId: string, clientId = runId) => {
-    channel.members.push(clientId);
-    broadcast(Buffer.from(JSON.stringify({ cluster: '', presence: { runId, services: ['orders'] } })));
-  };
   const join = (clientId: string, runId = clientId) => {
     const lost: [number, number, number][] = [];
     const held = new Set<number>();
     const deferred = new Set<number>();
-    const exchange = new LedgerExchange({ runId, clientId, cluster: '' }, clock);
-    let listener: (data: Uint8Array) => void = () => undefined;
-    const openDiscovery = (_subject: string, onMessage: typeof listener) => {
-      listeners.add((listener = onMessage));
+    const subscriptions = new Map<string, (data: Uint8Array) => void>();
+    const listener = (data: Uint8Array, subject: string) => subscriptions.get(subject)?.(data);
+    listeners.add(listener);
+    const openDiscovery = (subject: string, onMessage: (data: Uint8Array) => void) => {
+      subscriptions.set(subject, onMessage);
       return broadcast;
     };
-    exchange.share({ openDiscovery, maxDataBytes: () => 1e6 }).openDiscovery('', () => undefined);
+    const exchange = new LedgerExchange(
+      { runId, clientId, cluster: '' },
+      { openDiscovery, maxDataBytes: () => 1e6 },
+      clock,
+    );
+    exchange.shareDriver().openDiscovery(discoverySubject, () => undefined);
     const ledger = new EventLedger(
       { subject: 'order', queueGroup: 'orders', durableName: 'orders' },
       {
@@ -39,7 +47,8 @@ function createGroup(broker: 'stan' | 'jetstream') {
         clientId,
         exchange,
         losses: new LostEvents(({ from, to, count }) => lost.push([from, to, count])),
-        findsGaps: broker === 'stan',
+        ackWaitMs: 30_000,
+        isStan: broker === 'stan',
         tracksAcks: true,
         readRetention: async () => ({ ...channel, members: broker === 'stan' ? [...channel.members] : undefined }),
         holds: (sequence) => held.has(sequence),
@@ -47,10 +56,16 @@ function createGroup(broker: 'stan' | 'jetstream') {
         isPaused: () => false,
       },
     );
-    exchange.register(ledger);
-    announce(runId, clientId);
+    exchange.join(ledger, { announce: broker === 'stan' });
+    channel.members.push(clientId);
     const receive = (sequence: number, fields: Partial<DriverMessage> = {}) =>
-      ledger.arrived({ sequence, timestampNs: sequence, redelivered: false, ...fields } as DriverMessage);
+      ledger.arrived({
+        sequence,
+        timestampNs: sequence,
+        redelivered: false,
+        ack: () => true,
+        ...fields,
+      } as DriverMessage);
     const handle = (sequences: number[], fields: Partial<DriverMessage> = {}) => {
       for (const sequence of sequences) {
         receive(sequence, fields);
@@ -59,11 +74,11 @@ function createGroup(broker: 'stan' | 'jetstream') {
     };
     /** Its next message arrives only after the first wait for replies. */
     const lag = () => {
-      const slow = (data: Uint8Array) => {
+      const slow = (data: Uint8Array, subject: string) => {
         listeners.delete(slow);
         const deliver = () => {
           listeners.add(listener);
-          listener(data);
+          listener(data, subject);
         };
         systemClock.startTimer(0, () => systemClock.startTimer(0, deliver));
       };
@@ -76,9 +91,9 @@ function createGroup(broker: 'stan' | 'jetstream') {
       crash();
       channel.members = channel.members.filter((member) => member !== clientId);
     };
-    return { lost, held, deferred, receive, handle, lag, crash, stop, check: () => ledger.check() };
+    return { ledger, lost, held, deferred, receive, handle, lag, crash, stop, check: () => ledger.check() };
   };
-  return { channel, join, announce, broadcast };
+  return { channel, join, broadcast, shared, advance: (ms: number) => (nowMs += ms) };
 }
 
 const redelivered = { redelivered: true };
@@ -116,15 +131,19 @@ describe.each(['stan', 'jetstream'] as const)('an unacked event that %s has drop
     expect(one.lost).toEqual([[1, 1, 1]]);
   });
 
-  it.each(['runs', 'has stopped', 'has crashed'])('is not lost if a member that %s has acked it', async (state) => {
-    const { one, other } = setUp();
-    other.handle([1], redelivered);
-    if (state === 'has stopped') other.stop();
-    if (state === 'has crashed') other.crash();
-    await one.check();
-    await one.check();
-    expect(one.lost).toEqual([]);
-  });
+  // JetStream lists no members, so there only the ack floor shows the ack of a crashed one.
+  it.each(['runs', 'has stopped', ...(broker === 'stan' ? ['has crashed'] : [])])(
+    'is not lost if a member that %s has acked it',
+    async (state) => {
+      const { one, other } = setUp();
+      other.handle([1], redelivered);
+      if (state === 'has stopped') other.stop();
+      if (state === 'has crashed') other.crash();
+      await one.check();
+      await one.check();
+      expect(one.lost).toEqual([]);
+    },
+  );
 
   it('is not lost while another member holds it', async () => {
     const { one, other } = setUp();
@@ -153,14 +172,36 @@ describe.each(['stan', 'jetstream'] as const)('an unacked event that %s has drop
     expect(last.lost).toEqual([]);
   });
 
-  it('is reported beside a member without a ledger only if it was not due', async () => {
+  it('is reported only if it was not due when the query gets no reply and no echo', async () => {
     const { group, one } = setUp();
-    group.announce('old');
+    one.crash();
     one.receive(2);
     one.deferred.add(2);
     group.channel.firstSequence = 3;
     await one.check();
     expect(one.lost).toEqual([[2, 2, 1]]);
+  });
+
+  it('causes no message while it is stored, and then one query and one report on the shared subject', async () => {
+    const { group, one, other } = setUp();
+    group.join('third').handle([2]);
+    group.channel.firstSequence = 1;
+    one.stop();
+    group.shared.length = 0;
+    await other.check();
+    expect(group.shared).toEqual([]);
+    group.channel.firstSequence = 2;
+    await other.check();
+    await other.check();
+    expect(group.shared).toEqual(['ledgerQuery', 'ledgerPart']);
+  });
+
+  it('is not lost if it was purged after its member had stopped', async () => {
+    const { group, one, other } = setUp();
+    one.stop();
+    group.channel.droppedBeforeMs = 0;
+    await other.check();
+    expect(other.lost).toEqual([]);
   });
 
   it('is not lost if the ack floor passed it while it was stored', async () => {
@@ -187,6 +228,18 @@ describe.each(['stan', 'jetstream'] as const)('an unacked event that %s has drop
   });
 });
 
+it('leaves an event to the other members if STAN has not redelivered it within two ack waits', async () => {
+  const group = createGroup('stan');
+  const one = group.join('one');
+  one.receive(1);
+  await one.check();
+  group.advance(60_000);
+  await one.check();
+  group.channel.firstSequence = 2;
+  await one.check();
+  expect(one.lost).toEqual([]);
+});
+
 describe('a gap between sequences on STAN', () => {
   function setUp(firstSequence: number) {
     const group = createGroup('stan');
@@ -201,6 +254,24 @@ describe('a gap between sequences on STAN', () => {
     group.join('other').handle([2, 5]);
     await one.check();
     expect(one.lost).toEqual([[3, 9, 6]]);
+  });
+
+  it('is lost although a member joins after the query', async () => {
+    const { group, one } = setUp(10);
+    systemClock.startTimer(0, () => group.join('new'));
+    await one.check();
+    expect(one.lost).toEqual([[2, 9, 8]]);
+  });
+
+  it('is lost if it precedes the first delivery', async () => {
+    const group = createGroup('stan');
+    const one = group.join('one');
+    Object.assign(group.channel, { lastSent: 3 });
+    await one.ledger.readStartPosition();
+    one.handle([10]);
+    Object.assign(group.channel, { lastSent: 10, firstSequence: 10 });
+    await one.check();
+    expect(one.lost).toEqual([[4, 9, 6]]);
   });
 
   it('is not lost if its events were still stored at the next check', async () => {
@@ -227,11 +298,11 @@ describe('a gap between sequences on STAN', () => {
     const group = createGroup('stan');
     const [earlier, one] = [group.join('earlier'), group.join('one')];
     one.handle([1]);
-    await one.check();
+    await one.ledger.readStartPosition();
     earlier.handle([2]);
     earlier.crash();
     Object.assign(group.channel, { members: ['one'], firstSequence: 3 });
-    if (clientId !== undefined) group.join(clientId, 'new run');
+    if (clientId !== undefined) group.join(clientId, 'new-run');
     one.handle([3]);
     await one.check();
     expect(one.lost).toEqual([]);
@@ -240,11 +311,11 @@ describe('a gap between sequences on STAN', () => {
   it('is not lost if it was still stored when the server had sent it to another member', async () => {
     const group = createGroup('stan');
     const one = group.join('one');
-    one.handle([1]);
-    Object.assign(group.channel, { lastSent: 2 });
+    one.handle([1, 3]);
+    Object.assign(group.channel, { lastSent: 4 });
     await one.check();
-    one.handle([3]);
-    Object.assign(group.channel, { lastSent: 3, firstSequence: 3 });
+    one.handle([5]);
+    Object.assign(group.channel, { lastSent: 5, firstSequence: 5 });
     await one.check();
     expect(one.lost).toEqual([]);
   });

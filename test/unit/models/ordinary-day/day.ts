@@ -213,6 +213,7 @@ class Day {
   private async kill(): Promise<void> {
     const pod = this.pods.shift()!;
     this.rules.killed(pod.instance);
+    this.rules.retention.left(pod.instance, this.pods.length === 0);
     pod.link.unplug();
     if (pod.store !== undefined) pod.store.isKilled = true;
     await elapse(1_000);
@@ -222,6 +223,7 @@ class Day {
   private async stop(pod: Pod): Promise<void> {
     this.pods = this.pods.filter((other) => other !== pod);
     this.rules.stopping(pod.instance);
+    this.rules.retention.left(pod.instance, this.pods.length === 0);
     await pod.server.close();
     this.rules.stopped(pod.instance);
   }

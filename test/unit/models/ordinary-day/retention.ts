@@ -8,9 +8,13 @@ import type { Event, Instance } from './records.js';
 import { elapse } from './virtual-time.js';
 import type { VirtualTime } from './virtual-time.js';
 
+/** The interval of the loss checks, plus their wait for replies. */
+const checkMs = 6_000;
+
 /** Knows which events the plan's limit has dropped, and checks the rule `loss`. */
 export class Retention {
   private readonly reported = new Map<Instance, number>();
+  private readonly departures = new Map<Instance, { readonly atMs: number; readonly wasLast: boolean }>();
   private readonly acks: { readonly event: Event; readonly instance: Instance; readonly atMs: number }[] = [];
 
   constructor(
@@ -23,6 +27,11 @@ export class Retention {
   isDropped({ id, emittedAtMs }: Event): boolean {
     const { maxMessages = Infinity, maxAgeMs = Infinity } = this.plan.retention ?? {};
     return id <= this.events.size - maxMessages || Date.now() >= emittedAtMs + maxAgeMs;
+  }
+
+  /** Call it when an instance is killed or begins to stop. */
+  left(instance: Instance, wasLast: boolean): void {
+    this.departures.set(instance, { atMs: Date.now(), wasLast });
   }
 
   report(instance: Instance, count: number): void {
@@ -38,7 +47,8 @@ export class Retention {
   findViolation(lost: readonly Event[]): string | undefined {
     // Each instance reports the loss of the whole group.
     const count = Math.max(0, ...this.reported.values());
-    const isWrong = count > lost.length + this.countUnacked() || (count < this.countVisible(lost) && this.isExact());
+    const minCount = this.isExact() ? lost.length : Number(lost.some((event) => this.isWitnessed(event)));
+    const isWrong = count > lost.length + this.countUnacked() || count < minCount;
     return isWrong ? `${lost.length} events are lost, and ${count} reported` : undefined;
   }
 
@@ -52,10 +62,29 @@ export class Retention {
     return handled.filter((event) => this.isDropped(event) && !acked.has(event)).length;
   }
 
-  /** On STAN, an instance cannot tell whether an earlier one has handled the events before the first delivery. */
-  private countVisible(lost: readonly Event[]): number {
-    const first = [...this.events.values()].find(({ deliveries }) => deliveries.length > 0);
-    return lost.filter(({ id }) => this.isJetStream || id > (first?.id ?? 0)).length;
+  /** False in the cases in which the reference says that no running instance can know of the loss. */
+  private isWitnessed({ id, deliveries, emittedAtMs }: Event): boolean {
+    const holder = deliveries.at(-1)?.instance;
+    if (holder !== undefined) {
+      // An instance that stops leaves its events to the others, until none is left.
+      const leftAtMs = this.departures.get(holder)?.atMs ?? Infinity;
+      return (
+        holder.state !== 'killed' &&
+        ![...this.departures.values()].some(({ atMs, wasLast }) => wasLast && atMs >= leftAtMs)
+      );
+    }
+    // An event that was never sent shows as a gap before the next delivery.
+    const next = [...this.events.values()].find((event) => event.id > id && event.receivers.size > 0);
+    const seenAtMs = Math.min(...(next?.receivers.values() ?? []));
+    const silences = [...this.events.values()]
+      .flatMap(({ receivers }) => [...receivers.keys()])
+      .flatMap(({ gaps }) => gaps);
+    const mayBeLostInTransit = silences.some(({ fromMs, untilMs }) => fromMs <= seenAtMs && untilMs >= emittedAtMs);
+    if (this.isJetStream && mayBeLostInTransit) return false;
+    return ![...this.departures].some(
+      ([instance, { atMs }]) =>
+        (instance.state === 'killed' || next?.receivers.has(instance) === true) && Math.abs(atMs - seenAtMs) < checkMs,
+    );
   }
 
   /** The count is a lower bound if instances come and go or lose contact, and on JetStream if there are several. */

@@ -28,15 +28,18 @@ export class VirtualNetwork {
     const port = this.hosts.size + 1;
     this.hosts.set(port, host);
     this.dialingCount += 1;
+    const cut = () => {
+      for (const socket of host.sockets) socket.destroy();
+    };
     const unplug = () => {
       host.isPlugged = false;
-      for (const socket of host.sockets) socket.destroy();
+      cut();
     };
     const silence = (forMs: number | undefined) => {
       if (forMs === undefined) host.silentCount = host.sockets.length;
       else host.heldUntilMs = Date.now() + forMs;
     };
-    return { url: `nats://127.0.0.1:${port}`, unplug, silence };
+    return { url: `nats://127.0.0.1:${port}`, cut, unplug, silence };
   }
 
   /** Moves from timer to timer until `work` has settled. */
@@ -120,6 +123,8 @@ export class VirtualNetwork {
 /** A client's access to the network. */
 export interface Link {
   readonly url: string;
+  /** Closes its current connections. What it has sent still arrives, but no reply does. */
+  readonly cut: () => void;
   /** Disconnects it permanently. */
   readonly unplug: () => void;
   /** Holds up all its packets for this long. Without a time, drops all further packets of its current connections. */

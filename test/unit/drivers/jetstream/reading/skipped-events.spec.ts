@@ -6,7 +6,7 @@ import { SkippedEvents } from '../../../../../lib/drivers/jetstream/reading/skip
 
 const toConsumer = (sequence: number, deliveries: number, pending = 0) =>
   ({
-    created: 'once',
+    created: new Date(0).toISOString(),
     ts: new Date(0).toISOString(),
     delivered: { stream_seq: sequence, consumer_seq: deliveries },
     num_pending: pending,
@@ -14,12 +14,14 @@ const toConsumer = (sequence: number, deliveries: number, pending = 0) =>
   }) as ConsumerInfo;
 
 /** Follows a new consumer of the subject `a`, which has `pending` events to send. */
-function follow(config: object, pending = 0) {
+function follow(config: object, pending = 0, state = {}) {
+  let position = toConsumer(0, 0);
   const skipped = new SkippedEvents('a');
   const toStream = (first: number) =>
     ({
       config: { subjects: ['a'], max_msgs: 10, ...config },
-      state: { first_seq: first, messages: 10 },
+      state: { first_seq: first, first_ts: new Date(0).toISOString(), messages: 10, ...state },
+      created: new Date(0).toISOString(),
       ts: new Date(10_000).toISOString(),
     }) as StreamInfo;
   skipped.check(toStream(1), toConsumer(0, 0, pending), false);
@@ -27,10 +29,10 @@ function follow(config: object, pending = 0) {
     const subject = new AckSubject();
     const bytes = Buffer.from(`$JS.ACK.s.c.${deliveries}.${sequence}.${number}.${timestampNs}.0`);
     subject.read(bytes, 0, bytes.length);
-    skipped.arrived(subject);
+    skipped.arrived(subject, 100);
+    position = toConsumer(sequence, number);
   };
-  const countLost = (first: number, consumer = toConsumer(0, 0), isReading = true) => {
-    skipped.beginCheck();
+  const countLost = (first: number, consumer = position, isReading = true) => {
     const ranges = skipped.check(toStream(first), consumer, isReading);
     return ranges.reduce((sum, { from, to, exceptCount = 0 }) => sum + to - from + 1 - exceptCount, 0);
   };
@@ -71,6 +73,36 @@ describe('SkippedEvents', () => {
     deliver(1, 1);
     deliver(10, 2, { timestampNs: 9e9 });
     expect(countLost(10)).toBe(8);
+  });
+
+  it.each([
+    ['max_msgs', { max_msgs: 10 }, 8],
+    ['max_bytes', { max_msgs: -1, max_bytes: 1_000 }, 8],
+    ['no limit', { max_msgs: 100, max_bytes: 1e8 }, 0],
+  ])('judges a gap in an emptied work queue by the later events, which reach %s', (_title, limits, count) => {
+    const { deliver, countLost } = follow({ retention: 'workqueue', ...limits }, 0, {
+      messages: 0,
+      bytes: 0,
+      last_seq: 19,
+    });
+    deliver(1, 1);
+    deliver(10, 2);
+    expect(countLost(20)).toBe(count);
+  });
+
+  it('does not blame the age limit for events that were stored after the consumer had caught up', () => {
+    const { deliver, countLost } = follow({ max_msgs: -1, max_age: 5e9 });
+    deliver(1, 1);
+    countLost(1, { ...toConsumer(1, 1), ts: new Date(9_000).toISOString() });
+    deliver(10, 2, { timestampNs: 9.5e9 });
+    expect(countLost(10)).toBe(0);
+  });
+
+  it('keeps a gap that is newer than the state of the stream for the next check', () => {
+    const { deliver, countLost } = follow({});
+    deliver(1, 1);
+    deliver(10, 2);
+    expect([countLost(1, toConsumer(1, 1)), countLost(10)]).toEqual([0, 8]);
   });
 
   it('does not compare deliveries across a reconnect, since the server may have lost some', () => {
