@@ -1,5 +1,6 @@
 // `node scripts/release.mjs 1.2.3` names the "Unreleased" sections of the changelog and the upgrade notes, sets the version
 // of the package and of the sample's image, records its API, checks that it can be packed, commits and tags.
+// Before all that, it runs release-grid.mjs, which gets any further arguments.
 // Publishing is a separate step: npm publish.
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -13,6 +14,10 @@ if (git('status', '--porcelain') !== '') fail('there are changes that are not co
 if (git('tag', '--list', `v${version}`) !== '') fail(`the tag v${version} already exists`);
 if (!readFileSync(join(root, 'CHANGELOG.md'), 'utf8').includes('\n## Unreleased\n'))
   fail('CHANGELOG.md has no "## Unreleased" section: nothing to release');
+
+// Before any edit, so that a failure leaves the checkout clean, and package.json still names the last release.
+run('npm', 'run', 'build');
+run('node', join(root, 'scripts', 'release-grid.mjs'), ...process.argv.slice(3));
 
 const date = new Date().toISOString().slice(0, 10);
 edit('CHANGELOG.md', (text) =>

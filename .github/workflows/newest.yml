@@ -119,6 +119,17 @@ jobs:
       - run: >-
           OUTBOX_LEDGER_PEER=$(realpath ../peer) npx vitest run --project faults-real --project faults-jetstream
           test/faults/outbox-ledger test/faults/commit-order-ledger
+  # Ordinary handler options must do no worse than on the last release.
+  release-grid:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
+      - uses: ./.github/actions/setup
+      - run: npm ci
+      - run: npm run build
+      - run: node scripts/release-grid.mjs
   # The test suites of the official STAN clients, on the real server and on the embedded broker.
   foreign-suites:
     runs-on: ubuntu-latest

@@ -1,0 +1,60 @@
+// The grid: each broker, workload, handler and timeout. A cell may use only options that the last release has.
+
+/**
+ * `count` events arrive at once, and each run takes `runMs`. Every `failsEvery`th event fails once, and every
+ * `slowEvery`th takes `slowMs`. At `deployAtMs`, new instances replace the running ones.
+ */
+const workloads = {
+  backlog: { count: 64, runMs: 500, instances: 1 },
+  'long backlog': { count: 100, runMs: 1_700, instances: 1 },
+  failures: { count: 40, runMs: 300, instances: 1, failsEvery: 13 },
+  'two instances': { count: 128, runMs: 600, instances: 2, slowEvery: 127, slowMs: 18_000 },
+  deploy: { count: 100, runMs: 700, instances: 2, deployAtMs: 10_000 },
+  'short ack wait and deploy': { count: 64, runMs: 300, instances: 1, deployAtMs: 9_000, ackWaitMs: 2_000 },
+};
+
+/** `orderBy` returns the key within which events should succeed in order. */
+const handlers = {
+  defaults: { options: {} },
+  'concurrency 1': { options: { concurrency: 1 }, orderBy: () => 'all' },
+  'concurrency 4': { options: { concurrency: 4 } },
+  'maxInFlight 1': { options: { maxInFlight: 1 }, orderBy: () => 'all' },
+  'one lane': { options: { lane: () => 'all' }, orderBy: () => 'all' },
+  'three lanes': { options: { lane: getCustomer }, orderBy: getCustomer },
+  'manual ack': { options: { concurrency: 1, ackMode: 'manual' }, orderBy: () => 'all' },
+  retry: { options: { concurrency: 2, retry: { attempts: 3 } } },
+  backoff: { options: { concurrency: 2, backoffMs: [5_000, 60_000] }, needsJetStream: true },
+  perKey: { options: { perKey: { key: getCustomer, concurrency: 1 } }, needsJetStream: true },
+  'rate limit': { options: { rateLimit: { perSecond: 2 } }, needsJetStream: true },
+};
+
+const timeouts = { 'no timeout': undefined, 'timeout 20 s': 20_000, 'timeout 30 min': 1_800_000 };
+
+/** The cells whose names match a regular expression. */
+export function listCells(pattern) {
+  const cells = [];
+  for (const broker of ['stan', 'jetstream'])
+    for (const [workloadName, workload] of Object.entries(workloads))
+      cells.push(...listRow(broker, workloadName, workload));
+  return cells.filter(({ name }) => new RegExp(pattern).test(name));
+}
+
+function listRow(broker, workloadName, workload) {
+  const isJetStream = broker === 'jetstream';
+  return Object.entries(handlers)
+    .filter(([, { needsJetStream }]) => isJetStream || !needsJetStream)
+    .flatMap(([handlerName, { options, orderBy }]) =>
+      Object.entries(timeouts).map(([timeoutName, timeoutMs]) => ({
+        name: [broker, workloadName, handlerName, timeoutName].join(' / '),
+        isJetStream,
+        workload,
+        options: { ...options, timeoutMs, ackWaitMs: workload.ackWaitMs },
+        // No order is promised across instances.
+        orderBy: workload.instances === 1 && workload.deployAtMs === undefined ? orderBy : undefined,
+      })),
+    );
+}
+
+function getCustomer({ id }) {
+  return `customer-${id % 3}`;
+}

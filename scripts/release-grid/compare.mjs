@@ -1,0 +1,25 @@
+/** The most that each figure may be, given the baseline's. Times and bytes shift a little with any change of timing. */
+const limits = {
+  unfinishedEvents: (before) => before,
+  repeatedRuns: (before) => before,
+  eventsOutOfOrder: (before) => before,
+  finishedAfterMs: (before) => before * 1.1 + 2_000,
+  failedHealthChecks: (before) => before,
+  idleBytes: (before) => before * 1.1 + 500,
+};
+
+/** Lists what is worse in the second result of a cell. Warnings are counted, since a release may reword them. */
+export function findRegressions(before, after) {
+  const regressions = Object.entries(limits)
+    .filter(([what, getLimit]) => after[what] > getLimit(before[what]))
+    .map(([what]) => ({ what, from: before[what], to: after[what] }));
+  if (after.warnings.length > before.warnings.length) {
+    const example = after.warnings.find((text) => !before.warnings.includes(text)) ?? after.warnings[0];
+    regressions.push({
+      what: `warnings such as "${example}"`,
+      from: before.warnings.length,
+      to: after.warnings.length,
+    });
+  }
+  return regressions;
+}

@@ -1,0 +1,177 @@
+// A child process of release-grid.mjs: runs the cells on one checkout, and sends each result to its parent. Both checkouts
+// use the same embedded broker, so that only the transport differs.
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { build } from 'rolldown';
+
+import { listCells } from './cells.mjs';
+
+const [checkout, brokerCheckout, only] = process.argv.slice(2);
+const { resolve } = createRequire(join(checkout, 'package.json'));
+const { Controller, Module } = await importFile(resolve('@nestjs/common'));
+const { NestFactory } = await importFile(resolve('@nestjs/core'));
+const { Ctx, Payload } = await importFile(resolve('@nestjs/microservices'));
+const { ClientStan, ServerStan, StanEventPattern, StanHealthIndicator, StanModule } = await importFile(
+  checkout,
+  'dist/lib/index.js',
+);
+const { jetstream } = await importFile(checkout, 'dist/lib/jetstream/index.js');
+const { StanBroker } = await importFile(brokerCheckout, 'dist/lib/broker/index.js');
+// The clock of StanTestHarness also follows real time, which would make the results depend on the machine's load.
+const { VirtualTime, elapse } = await importSimulation('virtual-time.ts');
+const { VirtualNetwork } = await importSimulation('virtual-network.ts');
+
+const subject = 'work';
+const latencyMs = 1;
+const healthIntervalMs = 5_000;
+const idleMs = 60_000;
+/** On STAN with a timeout of 30 minutes, each failure in a lane costs half an hour. */
+const maxWorkMs = 2 * 3_600_000;
+
+/** A service that works through the events of one cell, and then idles. */
+class Scenario {
+  instances = [];
+  startedCount = 0;
+  runCount = 0;
+  failed = new Set();
+  /** The time of each event's first success, by id, in the order of those successes. */
+  succeeded = new Map();
+  warnings = [];
+  bytes = 0;
+
+  constructor(cell, broker, network) {
+    this.cell = cell;
+    this.broker = broker;
+    this.network = network;
+  }
+
+  async run() {
+    const { count, instances, deployAtMs } = this.cell.workload;
+    while (this.instances.length < instances) await this.startInstance();
+    const client = new ClientStan(this.createConnection('shop'));
+    await client.connect();
+    const startMs = Date.now();
+    await Promise.all(Array.from({ length: count }, (_, index) => client.emitAsync(subject, { id: index + 1 })));
+    await client.close();
+
+    const deploy = deployAtMs === undefined ? undefined : elapse(deployAtMs).then(() => this.deploy());
+    let failedHealthChecks = await this.watchHealth(maxWorkMs, () => this.succeeded.size === count);
+    await deploy;
+    // The last acks are not idle traffic.
+    await elapse(healthIntervalMs);
+    this.bytes = 0;
+    failedHealthChecks += await this.watchHealth(idleMs, () => false);
+    const idleBytes = this.bytes;
+    await Promise.all(this.instances.map(({ app }) => app.close()));
+    await this.broker.close();
+    return {
+      unfinishedEvents: count - this.succeeded.size,
+      repeatedRuns: this.runCount - this.failed.size - this.succeeded.size,
+      eventsOutOfOrder: this.countOutOfOrder(),
+      finishedAfterMs: this.succeeded.size < count ? maxWorkMs : Math.max(...this.succeeded.values()) - startMs,
+      failedHealthChecks,
+      idleBytes,
+      warnings: this.warnings,
+    };
+  }
+
+  async handle({ id }, context) {
+    const { runMs, slowMs, slowEvery = Infinity, failsEvery = Infinity } = this.cell.workload;
+    this.runCount += 1;
+    await elapse(id % slowEvery === 0 ? slowMs : runMs);
+    if (id % failsEvery === 0 && !this.failed.has(id)) {
+      this.failed.add(id);
+      throw new Error('planned failure');
+    }
+    if (!this.succeeded.has(id)) this.succeeded.set(id, Date.now());
+    if (this.cell.options.ackMode === 'manual') context.ack();
+  }
+
+  async startInstance() {
+    this.startedCount += 1;
+    const connection = this.createConnection(`worker-${this.startedCount}`);
+    class WorkerModule {}
+    Module({
+      imports: [StanModule.forRoot({ ...connection, service: 'worker' })],
+      controllers: [createController(this.cell.options, (data, context) => this.handle(data, context))],
+    })(WorkerModule);
+    const record = (text) => this.warnings.push(String(text).split('\n')[0]);
+    const app = await NestFactory.createMicroservice(WorkerModule, {
+      logger: { log: () => undefined, warn: record, error: record },
+      abortOnError: false,
+      inject: [ServerStan],
+      useFactory: (strategy) => ({ strategy }),
+    });
+    await app.listen();
+    this.instances.push({ app, health: app.get(StanHealthIndicator) });
+  }
+
+  createConnection(clientId) {
+    const count = (data) => (this.bytes += data.length);
+    const { url } = this.network.addHost(this.broker, { onReceived: count, onSent: count });
+    const driver = this.cell.isJetStream ? jetstream() : undefined;
+    return { servers: url, clusterId: this.broker.clusterId, clientId, driver };
+  }
+
+  async deploy() {
+    for (let index = 0; index < this.cell.workload.instances; index += 1) {
+      await this.startInstance();
+      await this.instances.shift().app.close();
+    }
+  }
+
+  /** Resolves with the number of checks whose status was not `up`. */
+  async watchHealth(forMs, isDone) {
+    const endMs = Date.now() + forMs;
+    let failedCount = 0;
+    while (!isDone() && Date.now() < endMs) {
+      await elapse(healthIntervalMs);
+      const results = await Promise.all(this.instances.map(({ health }) => health.check()));
+      failedCount += results.filter(({ stan }) => stan.status !== 'up').length;
+    }
+    return failedCount;
+  }
+
+  countOutOfOrder() {
+    const { orderBy } = this.cell;
+    if (orderBy === undefined) return 0;
+    const isOvertaken = (id, index, ids) =>
+      ids.slice(0, index).some((other) => other > id && orderBy({ id: other }) === orderBy({ id }));
+    return [...this.succeeded.keys()].filter(isOvertaken).length;
+  }
+}
+
+for (const cell of listCells(only)) {
+  const time = new VirtualTime(1);
+  const network = new VirtualNetwork(latencyMs, time);
+  const broker = await StanBroker.start({ port: false, jetstream: cell.isJetStream });
+  const result = await network.run(new Scenario(cell, broker, network).run());
+  time.close();
+  await new Promise((sent) => process.send({ [cell.name]: result }, sent));
+}
+
+function createController(options, handle) {
+  class Worker {
+    work(data, context) {
+      return handle(data, context);
+    }
+  }
+  const { prototype } = Worker;
+  Payload()(prototype, 'work', 0);
+  Ctx()(prototype, 'work', 1);
+  StanEventPattern(subject, options)(prototype, 'work', Object.getOwnPropertyDescriptor(prototype, 'work'));
+  Controller()(Worker);
+  return Worker;
+}
+
+function importFile(...path) {
+  return import(pathToFileURL(join(...path)).href);
+}
+
+/** Compiles a file of the simulation tests in memory. */
+async function importSimulation(file) {
+  const input = join(import.meta.dirname, '../../test/unit/models/ordinary-day', file);
+  const { output } = await build({ input, platform: 'node', write: false });
+  return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
+}

@@ -1,0 +1,58 @@
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+
+import { findRegressions } from '../../../scripts/release-grid/compare.mjs';
+import { findLastRelease } from '../../../scripts/release-grid/last-release.mjs';
+
+const baseline = {
+  unfinishedEvents: 0,
+  repeatedRuns: 0,
+  eventsOutOfOrder: 0,
+  finishedAfterMs: 32_000,
+  failedHealthChecks: 0,
+  idleBytes: 2_000,
+  warnings: ['slow'],
+};
+
+it.each([
+  { unfinishedEvents: 1 },
+  { repeatedRuns: 1 },
+  { eventsOutOfOrder: 1 },
+  { finishedAfterMs: 38_000 },
+  { failedHealthChecks: 1 },
+  { idleBytes: 3_000 },
+  { warnings: ['slow', 'crash'] },
+])('the release grid reports %o as worse, but not the reverse', (change) => {
+  expect(findRegressions(baseline, { ...baseline, ...change })).toHaveLength(1);
+  expect(findRegressions({ ...baseline, ...change }, baseline)).toEqual([]);
+});
+
+it('the release grid allows a reworded warning and small shifts of time and traffic', () => {
+  const shifted = { ...baseline, finishedAfterMs: 33_000, idleBytes: 2_100, warnings: ['too slow'] };
+  expect(findRegressions(baseline, shifted)).toEqual([]);
+});
+
+it('the last release is found by its tag, or else by the subject of its commit', () => {
+  const root = mkdtempSync(join(tmpdir(), 'last-release-'));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const config = ['user.name=Test', 'user.email=test@example.com', 'commit.gpgSign=false', 'tag.gpgSign=false'];
+  const git = (...args: string[]) =>
+    execFileSync('git', [...config.flatMap((each) => ['-c', each]), ...args], { cwd: root, encoding: 'utf8' }).trim();
+  const commit = (subject: string) => {
+    git('commit', '--allow-empty', '--message', subject);
+    return git('rev-parse', 'HEAD');
+  };
+  git('init', '--quiet');
+  writeFileSync(join(root, 'package.json'), '{"version":"1.2.3"}');
+  commit('Release 1.2.2');
+  expect(() => findLastRelease(root)).toThrow('--baseline');
+
+  const released = commit('Release 1.2.3');
+  const later = commit('Release waiting events');
+  expect(findLastRelease(root).commit).toBe(released);
+  git('tag', 'v1.2.3');
+  expect(findLastRelease(root).commit).toBe(later);
+});
