@@ -13,7 +13,9 @@ export class ConnectionLimit implements Limit {
   constructor(private readonly store: Pick<StanEventStore, 'maxTransactions'>) {}
 
   get burst(): number {
-    return this.store.maxTransactions?.() ?? Infinity;
+    const max = this.store.maxTransactions?.();
+    // A deep mock of the store returns another mock.
+    return typeof max === 'number' ? max : Infinity;
   }
 
   tryTake(user: LimitUser): boolean {

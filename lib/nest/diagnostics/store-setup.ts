@@ -1,25 +1,27 @@
+import { isError } from '../../core/errors/describe.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import type { CheckedHandlers } from '../handlers/handlers.js';
 import { takesOnlyPayload } from '../patches/direct-call.js';
 
 /**
- * Logs the warning of a store once, although a server and an outbox may share it.
+ * Logs the warning of a store once, although a server and an outbox may share it. The results of the store's hooks
+ * are checked, since a deep mock returns further mocks.
  * @throws UnsafeAdapterError (STAN_UNSAFE_ADAPTER)
  */
 export function checkStoreSetup(store: StanEventStore | undefined, warn: (text: string) => void): void {
   const error = store?.getSetupError?.();
-  if (error !== undefined) throw error;
+  if (isError(error)) throw error;
   if (store === undefined || checked.has(store)) return;
   checked.add(store);
   const warning = store.getSetupWarning?.();
-  if (warning !== undefined) warn(warning);
+  if (typeof warning === 'string') warn(warning);
 }
 
 /** Returns a warning if handlers have no way to write in their transaction. */
 export function checkImplicitTransaction({ store, transactional }: CheckedHandlers): string | undefined {
   const names = transactional.filter(({ callback }) => takesOnlyPayload(callback)).map(({ name }) => name);
   const advice = names.length === 0 ? undefined : store?.getImplicitTransactionWarning?.();
-  if (advice === undefined) return undefined;
+  if (typeof advice !== 'string') return undefined;
   const handlers = names.length === 1 ? `${names[0]} takes` : `${names[0]} and ${names.length - 1} more take`;
   return `${handlers} neither @StanTransaction() nor @Ctx(), so writes miss the transaction, and a retry repeats them: ${advice}`;
 }

@@ -19,3 +19,8 @@ export function getPending(client: ClientStan): { readonly count: number; readon
 export function getServerState({ serverState }: Partial<ServerStan>): ServerStan['serverState'] | undefined {
   return serverState?.requestListeners instanceof Set ? serverState : undefined;
 }
+
+/** The metrics leave out a mock of a server, unless the test has stubbed its `load()`. */
+export function hasLoad(server: ServerStan): boolean {
+  return Array.isArray(server.load());
+}

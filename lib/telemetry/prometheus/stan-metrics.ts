@@ -22,7 +22,7 @@ import type { StateMetric } from '../state-series.js';
 import { LagCollector } from './lag-collector.js';
 import { MetricSet } from './metric-set.js';
 import type { HandledOutcome, HandlerLabels } from './metric-set.js';
-import { getPending, getServerState, listProblems } from './mocks.js';
+import { getPending, getServerState, hasLoad, listProblems } from './mocks.js';
 import { OutboxCollector } from './outbox-collector.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
 
@@ -51,7 +51,7 @@ export class StanMetrics {
   constructor(options: StanMetricsOptions) {
     assertObjectIfSet(options, 'StanMetrics');
     const { server = [], client = [], lag, registry = register, prefix = 'stan_', buckets = defaultBuckets } = options;
-    this.servers = [...toArray(server)];
+    this.servers = toArray(server).filter(hasLoad);
     this.clients = toArray(client);
     if (registry.getSingleMetric(`${prefix}handled_total`) !== undefined)
       throw new InvalidOptionError('registry', `a registry without "${prefix}handled_total"`, 'one that has it', {
