@@ -18,6 +18,7 @@ import type { EncodedEvent } from '../core/publishing/publisher.js';
 import { describeProblem } from '../core/reports/problems.js';
 import type { Problem } from '../core/reports/problems.js';
 import type { StanEventStore } from '../core/store/event-store.js';
+import { resolveTransaction, trackOutboxCall } from '../core/store/outbox-calls.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
@@ -270,7 +271,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     work: (queue: OutboxCallQueue, assertSameTransaction: (subject: string) => void) => Promise<T>,
   ): Promise<T> {
     const store = this.opened?.store;
-    const identify = (): unknown => store?.identify?.(tx) ?? tx;
+    const identify = (): unknown => store?.identify?.(tx) ?? resolveTransaction(tx);
     const identity = identify();
     const assertSameTransaction = (subject: string): void => {
       if (identify() !== identity) throw new NoTransactionError(subject, { outboxTx: { received: tx } });
@@ -286,6 +287,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     };
     call.then(forget, forget);
     this.lastCalls.set(identity, { call, queue });
+    trackOutboxCall(tx, call, queue);
     return call;
   }
 

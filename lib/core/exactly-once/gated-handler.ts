@@ -14,6 +14,7 @@ import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import { mergeHeaders } from '../payload/codec.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import type { EntityVersion, StanEventStore, VersionedEntity } from '../store/event-store.js';
+import { withOutboxCalls } from '../store/outbox-calls.js';
 import { backoffDelayMs } from '../util/backoff.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
@@ -147,7 +148,7 @@ export async function inTransaction<T>(
         failure = { error, thrown: error };
         if (isUnfinished(error)) throw error;
       }
-      // A conflict is no failure of the event, whatever an exception filter or interceptor has made of it.
+      // A write conflict does not count as a failure, even if a filter or interceptor has replaced the error.
       const conflict = delivery?.replacedErrors?.slice(known).find(isConflict);
       if (conflict !== undefined) failure = { error: failure?.error ?? conflict, thrown: conflict };
       if (failure !== undefined) throw failure.thrown;
@@ -156,7 +157,8 @@ export async function inTransaction<T>(
       // The store may retry the callback itself, so reset the state of the previous attempt.
       failure = undefined;
       hasBegun = false;
-      return work(tx, run);
+      // The store may wait for these calls too, but their errors are the handler's.
+      return work(tx, (handler, delivery) => run(() => withOutboxCalls(tx, handler), delivery));
     };
     try {
       return await store.transaction(attempt);

@@ -1,12 +1,14 @@
 import { isUnfinished } from '../errors/delivery.js';
 import type { UnfinishedHandlerError } from '../errors/delivery.js';
 import { TransactionRolledBackError } from '../errors/stores-and-tools.js';
+import { withOutboxCalls } from './outbox-calls.js';
 
 /**
  * Runs `work` in a transaction of the app's database library. Every store goes through here, for two rules:
  *
- * 1. It resolves only if the work has finished and the transaction is known to be committed. The library's own result
- *    proves neither: Knex resolves at a `rollback()`, and most libraries ignore that Postgres has turned a COMMIT into a rollback.
+ * 1. It resolves only if the work and its outbox calls have finished, and the transaction is known to be committed. The
+ *    library's own result proves neither: Knex resolves at a `rollback()`, and most libraries ignore that Postgres has
+ *    turned a COMMIT into a rollback.
  * 2. Once the work has failed, nothing that is sent through the transaction takes effect, such as the next statement of
  *    another branch of `Promise.all()`.
  *
@@ -27,7 +29,7 @@ export function runTransaction<Tx, T>(
     const steps = async (tx: Tx): Promise<T> => {
       isRunning = true;
       try {
-        const result = await work(tx);
+        const result = await withOutboxCalls(tx, work);
         await lifecycle?.finish(tx);
         return result;
       } catch (error) {
