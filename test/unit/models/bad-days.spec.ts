@@ -1,0 +1,57 @@
+// @module-tag slow
+/**
+ * A service with `inbox`, `version`, `StanBatch`, the outbox and a cron job goes through a day on which commits fail or
+ * lose their reply, publishes and dead letters are interrupted, and instances are killed or stopped.
+ *
+ * - `ack`: when the broker receives an ack, the event has a committed effect, a stored dead letter, or is parked. In the
+ *   end every event has an effect or a dead letter. A guarded effect is applied once, and versions in order.
+ * - `outbox`: a committed event is published, in order per key. A rolled-back or cancelled event never is.
+ * - `publish`: a confirmed publish is stored, in order per subject. JetStream stores any event once, however often it is
+ *   resent, and STAN at most once per attempt. A rejected publish may be missing, so it does not count as checked.
+ * - `due`: each due time of the job is published, and no delayed event is early. A job makes up only its latest due time,
+ *   so a due time is exempt if faults leave the service no 3.5 s before the next one.
+ *
+ * `DAY_SEEDS=1-1000` selects the seeds. With a single one, as in `DAY_SEEDS=17`, a failure prints the day's timeline.
+ */
+import { expect, it } from 'vitest';
+
+import { simulateBadDay } from './bad-day/day.js';
+import { createCounts, ruleNames } from './bad-day/rules.js';
+
+const defaultDays = 20;
+const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? `1-${defaultDays}`).split('-').map(Number);
+const days = last - first + 1;
+
+/** The share of its events that a rule must check, and their number per day. Any change of timing gives other days. */
+const floors = {
+  ack: { share: 0.99, perDay: 50 },
+  outbox: { share: 1, perDay: 30 },
+  publish: { share: 0.72, perDay: 45 },
+  due: { share: 0.6, perDay: 1.8 },
+};
+
+it.each(['JetStream', 'STAN'])(
+  'a service loses no data on a bad day on %s',
+  { timeout: 30_000 + days * 5_000 },
+  async (broker) => {
+    const failures: string[] = [];
+    const totals = createCounts();
+    for (let seed = first; seed <= last; seed += 1) {
+      const { violations, counts, timeline } = await simulateBadDay(seed, broker === 'JetStream');
+      const found = Object.entries(violations).map(([rule, text]) => `seed ${seed}, ${rule} ${text}`);
+      if (found.length > 0) failures.push(...found, ...(days === 1 ? timeline : []));
+      for (const rule of ruleNames) {
+        totals[rule].all += counts[rule].all;
+        totals[rule].checked += counts[rule].checked;
+      }
+    }
+    for (const rule of ruleNames) {
+      const { all, checked } = totals[rule];
+      const line = `${broker}, ${rule}: checked ${checked} of ${all} events (${Math.floor((100 * checked) / all)} %)`;
+      process.stdout.write(`${line}\n`);
+      const minCount = Math.max(all * floors[rule].share, days * floors[rule].perDay);
+      if (days >= defaultDays && checked < minCount) failures.push(`${line}, expected at least ${Math.ceil(minCount)}`);
+    }
+    expect(failures.length, `\n${failures.join('\n')}\n`).toBe(0);
+  },
+);
