@@ -155,5 +155,5 @@ it('on JetStream, instances that fetch in batches and delay their acks share a b
   const { timeline, violations } = await simulateDay(1, true, plan);
   const shares = [1, 2, 3].map((pod) => timeline.filter((line) => line.includes(`pod-${pod} starts`)).length);
   expect(violations).toEqual({});
-  expect(Math.min(...shares)).toBeGreaterThanOrEqual(180);
+  expect(Math.min(...shares)).toBeGreaterThanOrEqual(185);
 });
