@@ -34,7 +34,11 @@ function declareTests(setups: Record<string, () => Promise<{ store: StanEventSto
     const outbox = await openOutbox(store);
     const addAtOnce = (tx, subjects: string[]) => Promise.all(subjects.map((subject) => outbox.add(tx, subject, {})));
     const addInLoop = async (tx, subjects: string[]) => {
-      for (const subject of subjects) await outbox.add(tx, subject, {});
+      for (const subject of subjects) {
+        await outbox.add(tx, subject, {});
+        // Stands for the app's own layers around the call.
+        await new Promise((resolve) => process.nextTick(resolve));
+      }
     };
     for (const [index, add] of [addAtOnce, addInLoop].entries()) {
       const run = (subjects: string[]) =>
