@@ -136,7 +136,7 @@ export class FailureHandler {
       tally,
     );
     this.reportFailure(run, failed);
-    if (decision.action === 'leave') this.outages?.failed();
+    if (decision.action === 'leave') this.outages?.recordFailedDelivery();
     if (decision.action === 'deadLetter') await this.deadLetter(event, error, deliveries);
     else await event.source.postpone?.(error, deliveries, notBeforeMs, waivedBy === 'handler');
   }

@@ -23,7 +23,7 @@ import { checkImplicitTransaction } from './store-setup.js';
  * them. A check must not throw, and the start does not wait for it.
  *
  * Four more depend on something other than the start of a server: `old-events` on the first event of a subscription,
- * `store-setup` on the first use of a store, `service-diagnostics` on `startService()`, and
+ * `store-setup` on the first use of a store, `module/service-diagnostics` on `startService()`, and
  * {@link Diagnostics.findProblems} on each health check.
  */
 const checks: { readonly beforeConnect: readonly Check[]; readonly afterSubscribe: readonly Check<Connected>[] } = {

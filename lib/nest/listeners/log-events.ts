@@ -29,22 +29,22 @@ export function logConnectionEvent(
   clientId: string,
   broker: BrokerDescription | undefined,
 ): void {
-  const line = connectionLine(event, broker);
+  const line = toConnectionLine(event, broker);
   if (line !== undefined) logLine(logger, { ...line, fields: { clientId, event: event.type, ...line.fields } });
 }
 
 type ConnectionLine = Pick<Line, 'level' | 'text'> & { readonly fields?: LogFields };
 
-function connectionLine(event: DriverEvent, broker: BrokerDescription | undefined): ConnectionLine | undefined {
+function toConnectionLine(event: DriverEvent, broker: BrokerDescription | undefined): ConnectionLine | undefined {
   switch (event.type) {
     case 'status':
       return undefined;
     case 'transportRestored':
       return { level: 'log', text: 'connected to the server again' };
     case 'connectAttemptFailed':
-      return attemptLine('connect attempt', event);
+      return toAttemptLine('connect attempt', event);
     case 'subscribeAttemptFailed':
-      return attemptLine(`subscribing to "${event.subject}", attempt`, event);
+      return toAttemptLine(`subscribing to "${event.subject}", attempt`, event);
     case 'transportLost':
       return {
         level: 'warn',
@@ -77,7 +77,7 @@ function connectionLine(event: DriverEvent, broker: BrokerDescription | undefine
 
 type AttemptFailed = Extract<DriverEvent, { type: 'connectAttemptFailed' | 'subscribeAttemptFailed' }>;
 
-function attemptLine(what: string, event: AttemptFailed): ConnectionLine | undefined {
+function toAttemptLine(what: string, event: AttemptFailed): ConnectionLine | undefined {
   const { attempt, retryInMs, error, isRepeated = false } = event;
   if (isRepeated && !isPowerOfTwo(attempt)) return undefined;
   const text = `${what} ${attempt} failed: ${error.message}; next in ${retryInMs} ms`;
@@ -87,7 +87,7 @@ function attemptLine(what: string, event: AttemptFailed): ConnectionLine | undef
 
 /** Logs a delivery event as one line. If an event keeps failing, only its 1st, 2nd, 4th, 8th … delivery is logged. */
 export function logDeliveryEvent(logger: SafeLogger, event: DeliveryEvent): void {
-  const line = deliveryLine(event);
+  const line = toDeliveryLine(event);
   if (line !== undefined) logLine(logger, { ...line, fields: toLogFields(event) });
 }
 
@@ -96,14 +96,14 @@ function toLogFields(event: DeliveryEvent): LogFields {
   return { subject, sequence, handler, delivery: 'deliveries' in event ? event.deliveries : undefined, traceId };
 }
 
-function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
+function toDeliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
   const prefix = `${event.handler}: event ${event.sequence} of "${event.subject}"`;
   switch (event.type) {
     case 'handled':
       return undefined;
     case 'handlerError':
-      if (event.interruptedBy !== undefined) return interruptedLine(event, prefix);
-      return shouldLogFailure(event) ? failureLine(event, prefix) : undefined;
+      if (event.interruptedBy !== undefined) return toInterruptedLine(event, prefix);
+      return shouldLogFailure(event) ? toFailureLine(event, prefix) : undefined;
     case 'undecodable': {
       const text = `${event.handler}: ${(event.error as Error).message} (policy: ${event.policy})`;
       return isPowerOfTwo(event.deliveries) ? { level: 'error', text } : undefined;
@@ -117,14 +117,14 @@ function deliveryLine(event: DeliveryEvent): Omit<Line, 'fields'> | undefined {
     case 'ackWaitNear':
       return {
         level: 'warn',
-        text: `${prefix} ${event.orderAtRisk === true ? orderAtRisk(event) : nearAckWait(event)}`,
+        text: `${prefix} ${event.orderAtRisk === true ? describeOrderAtRisk(event) : describeNearAckWait(event)}`,
       };
     case 'deliverySkipped':
-      return skippedLine(event, prefix);
+      return toSkippedLine(event, prefix);
   }
 }
 
-function nearAckWait({ tookMs, ackWaitMs, cause }: AckWaitNearEvent): string {
+function describeNearAckWait({ tookMs, ackWaitMs, cause }: AckWaitNearEvent): string {
   const time = `${tookMs} ms of an ack wait of ${ackWaitMs} ms; after that the server redelivers`;
   if (cause === 'noContact')
     return `had no contact with the server for ${time}: check the connection, and whether the event loop was blocked`;
@@ -135,14 +135,14 @@ function nearAckWait({ tookMs, ackWaitMs, cause }: AckWaitNearEvent): string {
   return `took ${time}: ${advice}, or make the handler faster`;
 }
 
-function orderAtRisk({ tookMs, ackWaitMs }: AckWaitNearEvent): string {
+function describeOrderAtRisk({ tookMs, ackWaitMs }: AckWaitNearEvent): string {
   return (
     `ended ${tookMs} ms after its last contact with the server, with an ack wait of ${ackWaitMs} ms: another instance may ` +
     'have run concurrently; raise ackWaitMs above such pauses, or add version'
   );
 }
 
-function skippedLine(
+function toSkippedLine(
   { reason, deliveries, error, counted }: DeliverySkippedEvent,
   prefix: string,
 ): Omit<Line, 'fields'> | undefined {
@@ -156,15 +156,15 @@ function skippedLine(
   return { level: 'warn', text: `${prefix} ${stays} (delivery ${deliveries}): ${errorText(error)}` };
 }
 
-function interruptedLine({ interruptedBy, next, error }: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
+function toInterruptedLine({ interruptedBy, next, error }: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
   const cause = interruptedBy === 'shutdown' ? 'by the shutdown' : "at an operator's request";
-  return { level: 'warn', text: `${prefix} was aborted ${cause} (${afterText[next]}): ${errorText(error)}` };
+  return { level: 'warn', text: `${prefix} was aborted ${cause} (${nextStepTexts[next]}): ${errorText(error)}` };
 }
 
 /** A `RetryLaterException` is not a failure, so it is logged as a warning without a stack. */
-function failureLine(event: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
+function toFailureLine(event: HandlerErrorEvent, prefix: string): Omit<Line, 'fields'> {
   const { error } = event;
-  const text = `${prefix} ${failureText(event)}: ${errorText(error)}${isGuardRejection(error) ? guardAdvice : ''}`;
+  const text = `${prefix} ${describeFailure(event)}: ${errorText(error)}${isGuardRejection(error) ? guardAdvice : ''}`;
   if (isRetryLater(error)) return { level: 'warn', text };
   return { level: 'error', text, stack: getPrintableStack(error), errorMessage: describeError(error).message };
 }
@@ -177,7 +177,7 @@ function isGuardRejection(error: unknown): boolean {
 const guardAdvice =
   "; a guard rejected it: global guards also run for events, so an HTTP guard must return true if context.getType() is not 'http'";
 
-const afterText: Readonly<Record<HandlerErrorEvent['next'], string>> = {
+const nextStepTexts: Readonly<Record<HandlerErrorEvent['next'], string>> = {
   retry: 'retrying in this process',
   redelivery: 'left for redelivery',
   deadLetter: 'sending it to the dead-letter subject',
@@ -186,9 +186,9 @@ const afterText: Readonly<Record<HandlerErrorEvent['next'], string>> = {
   lost: 'it was already acked, so it will not be redelivered',
 };
 
-function failureText({ deliveries, tries, next, retryInMs, maxDeliveries }: HandlerErrorEvent): string {
+function describeFailure({ deliveries, tries, next, retryInMs, maxDeliveries }: HandlerErrorEvent): string {
   const limit = maxDeliveries === undefined ? '' : ` of ${maxDeliveries}`;
-  const after = retryInMs === undefined ? afterText[next] : `retrying in ${formatDelay(retryInMs)}`;
+  const after = retryInMs === undefined ? nextStepTexts[next] : `retrying in ${formatDelay(retryInMs)}`;
   return `failed (delivery ${deliveries}${limit}, try ${tries}); ${after}`;
 }
 

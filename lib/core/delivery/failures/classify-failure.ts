@@ -42,21 +42,21 @@ export interface Thrown {
   readonly isDecoding?: boolean;
 }
 
-/** Knows the exceptions of an app's framework. The Nest adapter implements it. */
+/** Recognizes the exceptions of an app's framework. The Nest adapter implements it. */
 export interface FailureClassifier {
-  /** True if no further run can succeed: the handler said so, or the payload is invalid. */
+  /** True if no further run can succeed: the handler threw a non-retriable error, or the payload is invalid. */
   isFinal(error: unknown): boolean;
-  /** How long the handler wants to wait before its next run, if it says so. */
+  /** The delay that the handler has requested before its next run, if any. */
   retryLaterMs(error: unknown): number | undefined;
-  /** Whether the handler says that this wait is no attempt. */
+  /** Whether the deferred delivery is exempt from `maxDeliveries`. */
   isUncounted?(error: unknown): boolean;
-  /** Whether the handler says that its other events must wait too. */
+  /** Whether the delay also applies to the handler's other events. */
   throttles?(error: unknown): boolean;
 }
 
 /**
  * Whether a decoding error means that the payload is invalid. It is valid if a newer release could read it, if only its
- * key is unusable, or if the deserializer asked for a delay. A validator that throws has not judged it.
+ * key is unusable, or if the deserializer asked for a delay. A validator that throws does not prove it invalid.
  */
 function isUndecodable(error: unknown, classifier: FailureClassifier): boolean {
   if (isError(error) && (error instanceof NewerEventVersionError || error instanceof UnusableKeyError)) return false;

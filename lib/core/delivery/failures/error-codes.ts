@@ -1,6 +1,6 @@
 /**
- * What the errors of common libraries say about their cause. `outage`: the dependency is down, overloaded or failing
- * over. `rejected`: it has answered and rejected the request. A code in neither list says nothing; a code in both is an
+ * The error codes of common libraries, by cause. `outage`: the dependency is down, overloaded or failing
+ * over. `rejected`: it is up, but has rejected the request. A code in neither list is inconclusive; a code in both is an
  * outage.
  */
 export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
@@ -12,13 +12,13 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
     ],
   },
   http: { read: readHttpStatuses, outage: [408, 429, 502, 503, 504, 'ERR_CANCELED'] },
-  /** The app's own exception, such as `BadRequestException(error.message)`, has a status whatever went wrong. */
+  /** The app's own exception, such as `BadRequestException(error.message)`, has a status that says nothing about the cause. */
   httpReply: {
     read: (error) => (hasHttpReply(error) ? readHttpStatuses(error) : []),
     // Not 403, with which some APIs enforce a rate limit, nor 500, which may relay the outage of a third service.
     rejected: [400, 404, 405, 409, 410, 413, 415, 422],
   },
-  /** Also as Prisma and Sequelize wrap it. */
+  /** Includes errors that Prisma or Sequelize has wrapped. */
   postgres: {
     read: ({ code, meta, original }) => [
       code,
@@ -123,13 +123,13 @@ function readHttpStatuses({ status, statusCode, code, response, $metadata }: Err
   return [status, statusCode, code, response?.status, response?.statusCode, $metadata?.httpStatusCode];
 }
 
-/** Nest's `HttpException` has a `response` too, which is the one to send. */
+/** Nest's `HttpException` has a `response` too, but that is the outgoing response. */
 function hasHttpReply({ getStatus, response, headers, requestId, $metadata }: ErrorFields): boolean {
   return getStatus === undefined && (response ?? headers ?? requestId ?? $metadata) !== undefined;
 }
 
 interface LibraryCodes {
-  /** The places where the library puts a code. */
+  /** Reads the fields that may hold the library's code. */
   readonly read: (error: ErrorFields) => readonly unknown[];
   readonly outage?: readonly ErrorCode[];
   readonly rejected?: readonly ErrorCode[];

@@ -4,9 +4,10 @@ import { isOutageError } from './outage-errors.js';
 /**
  * Distinguishes a poison event from an outage of something that its handler depends on.
  *
- * An event past `maxDeliveries` is given up once three of its failures were its own. A failure is not its own if the
- * handler deferred the event, or if no other event has succeeded since its previous failure and it looks like an outage:
- * see `isOutageError()`, or three different events have failed since the last success.
+ * An event past `maxDeliveries` is given up after three failures that are attributed to the event itself. These are not:
+ * - a deferral by the handler;
+ * - a failure that looks like an outage, if no other event has succeeded since the event last failed. It looks like one
+ *   if `isOutageError()` is true, or if three different events have failed since the last success.
  */
 export class OutageDetector {
   private successes = 0;
@@ -33,8 +34,8 @@ export class OutageDetector {
   }
 
   /**
-   * Records a success. An event that succeeds after many failures shows that failing often does not mean poison, as
-   * behind a rate limit, so every event's count starts over.
+   * Records a success. If the event had failed many times, as happens behind a rate limit, repeated failures are no
+   * evidence of poison. The counts of all events then start over.
    */
   succeeded(failedBefore = 0): void {
     this.successes += 1;
@@ -57,7 +58,7 @@ export class OutageDetector {
   }
 
   /** Records that a failed event was left for redelivery. */
-  failed(): void {
+  recordFailedDelivery(): void {
     this.consecutiveFailures += 1;
     this.lastFailureAtMs = this.now();
   }

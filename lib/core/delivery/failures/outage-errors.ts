@@ -6,16 +6,16 @@ import { errorCodes } from './error-codes.js';
 import type { ErrorCode, ErrorFields } from './error-codes.js';
 
 /**
- * Whether an error shows that a dependency is down. A known code anywhere in the `cause` chain decides, that of an outage
- * first. Messages count only without one, since they may quote the payload. Never throws.
- * @param isOutage - the option of that name, which is asked first
+ * Whether an error shows that a dependency is down. A known code anywhere in the `cause` chain decides, and an outage
+ * code wins. Messages are checked only if there is no known code, since they may quote the payload. Never throws.
+ * @param isOutage - the option of that name, which takes precedence
  */
 export function isOutageError(error: unknown, isOutage?: (error: unknown) => unknown): boolean {
   const verdict = tryInspect(() => isOutage?.(error));
   if (typeof verdict === 'boolean') return verdict;
-  // An async function answers too late, and its rejection must not crash the process.
+  // The result of an async function is ignored, but its rejection must not crash the process.
   ignoreRejection(verdict);
-  // A lone job that is too slow would be retried forever.
+  // Otherwise a job that always times out would be retried forever if no other event arrives.
   if (isError(error) && error instanceof HandlerTimeoutError) return false;
   const chain = getCauseChain(error);
   const anyLink = (test: (link: ErrorFields) => boolean): boolean =>

@@ -7,7 +7,7 @@ import { ResumePosition } from './resume-position.js';
 /** Recognizes the messages that were handled here. The server sends one again if its ack was lost or late. */
 export class DuplicateFilter {
   private readonly handled = new HandledMemory(handledCapacity);
-  /** With a durable, the server keeps the position. */
+  /** Undefined for a durable, whose position the server keeps. */
   private readonly position: ResumePosition | undefined;
 
   constructor(
@@ -31,7 +31,7 @@ export class DuplicateFilter {
     return isHandled && message.isWantedAgain?.() !== true;
   }
 
-  /** False for an event that another instance has acked, and for an old one. */
+  /** False for an event that another instance has acked, or that is too old to be remembered. */
   hasAcked(sequence: number, timestampNs: number): boolean {
     return this.handled.has(sequence, timestampNs);
   }

@@ -8,7 +8,7 @@ const chunkLength = 32;
  * instead of handled again. Bounded: it keeps at least the newest `capacity` sequences and at most twice as many, in
  * whole chunks; an older sequence never replaces a newer one.
  *
- * A message is identified by its sequence *and* its time stamp, since a server that lost its state gives the same
+ * A message is identified by its sequence *and* its timestamp, since a server that lost its state gives the same
  * sequences to other messages.
  */
 export class HandledMemory {
@@ -51,7 +51,7 @@ export class HandledMemory {
   }
 
   private addChunk(number: number): number[] {
-    if (this.chunks.size >= this.maxChunks) this.forgetOlderHalf();
+    if (this.chunks.size >= this.maxChunks) this.evictOlderHalf();
     const chunk = new Array<number>(chunkLength).fill(NaN);
     this.chunks.set(number, chunk);
     this.lastNumber = number;
@@ -59,8 +59,8 @@ export class HandledMemory {
     return chunk;
   }
 
-  /** Half at once, which is cheaper than searching for the oldest each time. */
-  private forgetOlderHalf(): void {
+  /** Evicting half of the chunks at once is cheaper than searching for the oldest chunk each time. */
+  private evictOlderHalf(): void {
     const numbers = [...this.chunks.keys()].sort((a, b) => a - b);
     for (const number of numbers.slice(0, Math.ceil(numbers.length / 2))) this.chunks.delete(number);
   }

@@ -12,18 +12,18 @@ import type { KnownMessage } from './settled-ranges.js';
  * at the oldest that has arrived and is not settled.
  *
  * Another server process may have lost its state and reused sequences. There the subscription starts from the first
- * message and skips what was settled before: messages whose sequence and time stamp are known, and those that come
- * before them by both.
+ * message and skips what was settled before: messages whose sequence and timestamp are known, and messages with
+ * both a lower sequence and an earlier timestamp.
  */
 export class ResumePosition {
-  /** Time stamps of messages that have arrived and are not settled, by sequence, in the order of arrival. */
+  /** Timestamps of messages that have arrived and are not settled, by sequence, in the order of arrival. */
   private readonly unsettled = new SequenceMap<number>();
   private readonly ranges: SettledRanges;
   private readonly subscribedAtMs: number;
   private readonly setup: ResumePositionSetup;
   private startAt: StartAt;
   private lastSequence = 0;
-  /** Messages up to here need no run. */
+  /** Messages up to this sequence do not have to be handled. */
   private base: number | undefined;
   /** The first message that arrived from this server. */
   private first: KnownMessage | undefined;
@@ -49,7 +49,7 @@ export class ResumePosition {
     this.subscribedAtMs = nowMs();
   }
 
-  /** True if a message needs no run here: it was settled, or stored before the subscription began. */
+  /** True if the message was settled, or was stored before the subscription began. */
   shouldSkip(message: KnownMessage): boolean {
     const { skipBefore: before } = this;
     return (
@@ -101,8 +101,8 @@ export class ResumePosition {
   }
 
   /**
-   * A channel with limits drops its oldest events. If a session starts later than it asked for, they are gone, or its
-   * first deliveries were lost; lost ones come again.
+   * A channel with limits drops its oldest events. If a session's first event is later than requested, the events in
+   * between were either dropped or lost on the wire. Only the latter are redelivered.
    */
   private trackSessionStart(sequence: number): void {
     const start = this.sessionStart;
@@ -135,13 +135,13 @@ export class ResumePosition {
   }
 
   /**
-   * The end of the messages that need no run and are not remembered one by one: they were stored before the
+   * The boundary up to which messages are skipped without being remembered individually: they were stored before the
    * subscription began, or settled long ago.
    */
   private nextSkipBefore(): KnownMessage | undefined {
     const before = this.skipBefore;
     const unsettledFrom = this.firstUnsettled();
-    // The server changed again before all of them were sent.
+    // The server changed again before it had resent all messages up to the previous boundary.
     if (before !== undefined && unsettledFrom < before.sequence) return before;
     const known = this.setup.handled.lowest();
     const settledTo = this.ranges.endOfRun((this.base ?? 0) + 1);
@@ -174,7 +174,7 @@ export class ResumePosition {
   }
 }
 
-/** The server redelivers after each ack wait, so a message that has not arrived after this many does not exist. */
+/** The server redelivers after each ack wait, so a message that has not arrived after this many ack waits was dropped. */
 const ackWaitsUntilGone = 4;
 
 /** Usually a subscription has at most as many gaps as open deliveries; more only if its channel loses events. */
@@ -182,13 +182,13 @@ const minRanges = 1_000;
 
 const defaultHandledCapacity = 65_536;
 
-/** What a position needs to know about its subscription. */
+/** The settings of the subscription. */
 interface ResumePositionSetup {
   /** A member of a queue group sees only some of the events, so one that does not arrive may not be missing. */
   readonly isGroupMember: boolean;
   readonly maxInFlight: number;
   readonly ackWaitMs: number;
-  /** The messages handled here; the guard fills it. */
+  /** The messages handled here; filled by `DuplicateFilter`. */
   readonly handled: HandledMemory;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A `Map` by sequence that mostly holds no entry or one. A single entry needs no table: V8 would make new tables again
- * and again, and with hundreds of subscriptions their garbage collection takes more time than the deliveries.
+ * A `Map` by sequence that usually holds at most one entry, which it stores inline. V8 keeps reallocating the table of
+ * such a `Map`, and with hundreds of subscriptions collecting those tables takes longer than the deliveries.
  */
 export class SequenceMap<Value> {
   /** The only entry, if there is just one. */

@@ -4,7 +4,7 @@ export interface KnownMessage {
   readonly timestampNs: number;
 }
 
-/** Consecutive sequences, and the time stamps of the first and the last. */
+/** Consecutive sequences, and the timestamps of the first and the last. */
 interface Range {
   from: number;
   to: number;
@@ -13,12 +13,12 @@ interface Range {
 }
 
 /**
- * The settled sequences of a channel as ranges: it takes memory per gap, not per sequence. Time stamps of a channel
+ * The settled sequences of a channel as ranges: it takes memory per gap, not per sequence. Timestamps of a channel
  * never go back while its server keeps its state, so a message belongs to a range only if both its sequence and its
- * time stamp do.
+ * timestamp do.
  */
 export class SettledRanges {
-  /** In order; they never touch. */
+  /** Sorted, and never adjacent or overlapping. */
   private readonly ranges: Range[] = [];
 
   constructor(private readonly maxRanges: number) {}
@@ -86,12 +86,12 @@ export class SettledRanges {
       after.fromNs = timestampNs;
     } else {
       ranges.splice(index, 0, { from: sequence, to: sequence, fromNs: timestampNs, toNs: timestampNs });
-      this.keepBound();
+      this.enforceMaxRanges();
     }
   }
 
-  /** Forgetting a range is safe: its messages are requested again, and HandledMemory knows them. */
-  private keepBound(): void {
+  /** Forgetting a range is safe: its messages are requested again, and HandledMemory recognizes them. */
+  private enforceMaxRanges(): void {
     if (this.ranges.length > this.maxRanges) this.ranges.splice(-2, 1);
   }
 }

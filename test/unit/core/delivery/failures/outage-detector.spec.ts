@@ -116,7 +116,7 @@ function setUp(maxDeliveries = 10) {
   const fail = (sequence: number, error: Error = bug, isExempt = false): boolean => {
     const tally = detector.assess({ sequence, errors: [error], isExempt }, tallies.get(sequence));
     tallies.set(sequence, tally);
-    detector.failed();
+    detector.recordFailedDelivery();
     return detector.isAtFault(tally);
   };
   return { detector, clock, fail };
