@@ -240,24 +240,24 @@ export function assertSubscribable(intended: IntendedSubscription): void {
   if (singleActive === true && connection.driver === undefined) {
     const conflict =
       'is not supported on NATS Streaming, which sends events to all members of a group; ' +
-      `keep the order with the option version, or use ${jetStreamChoice}`;
+      `keep the order with the option version, or use JetStream with ${jetStreamChoice}`;
     throw new InvalidOptionError('singleActive', 'false', singleActive, { owner: where, conflict });
   }
   if (subscription.backoffMs !== undefined && connection.driver === undefined) {
     const conflict =
       'is not supported on NATS Streaming, which cannot delay a redelivery; ' +
-      `use ${jetStreamChoice}, or catch the error and add a delayed event to the outbox`;
+      `use JetStream with ${jetStreamChoice}, or catch the error and add a delayed event to the outbox`;
     throw new InvalidOptionError('backoffMs', 'false', subscription.backoffMs, { owner: where, conflict });
   }
   const { perKey, rateLimit } = subscription;
   if (perKey !== undefined && connection.driver === undefined) {
-    const conflict = `is not supported on NATS Streaming, which cannot delay a redelivery; use ${jetStreamChoice}`;
+    const conflict = `is not supported on NATS Streaming, which cannot delay a redelivery; use JetStream with ${jetStreamChoice}`;
     throw new InvalidOptionError('perKey', 'false', perKey, { owner: where, conflict });
   }
   if (typeof rateLimit === 'object' && connection.driver === undefined) {
     const conflict =
       'has perSecond, which is not supported on NATS Streaming; ' +
-      `pass the name of a limiter in rateLimiters, or use ${jetStreamChoice}`;
+      `pass the name of a limiter in rateLimiters, or use JetStream with ${jetStreamChoice}`;
     throw new InvalidOptionError('rateLimit', 'the name of a limiter in rateLimiters', rateLimit, {
       owner: where,
       conflict,

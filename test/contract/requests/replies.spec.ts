@@ -263,7 +263,7 @@ contract(
 
       it('fails for overlapping patterns', async () => {
         const controllers = [createResponder('price.*', () => 1), createResponder('price.get', () => 2)];
-        await expect(t.app({ controllers, server })).rejects.toThrow(/not overlap "price\.\*".*"price\.get"/);
+        await expect(t.app({ controllers, server })).rejects.toThrow(/"price\.get", which overlaps "price\.\*"/);
       });
 
       it('fails for an illegal pattern or queue', async () => {
