@@ -111,6 +111,7 @@ export class StanSubscription implements DriverSubscription {
       attachment.session.fail(new SessionLostError(this.options.clientId, reason));
       return;
     }
+    if (message.redelivered) message.isResumed = attachment.isResuming();
     this.onMessage(message);
     if (!this.request.manualAck) message.ack();
   }
@@ -276,6 +277,7 @@ class Attachment implements MessageOrigin {
   readonly subject: string;
   readonly lostAcks: LostAckDetector;
 
+  private readonly createdAtMs: number;
   private acks: AckEncoder | undefined;
 
   constructor(
@@ -284,11 +286,17 @@ class Attachment implements MessageOrigin {
     private readonly request: DriverSubscriptionRequest,
   ) {
     this.subject = request.subject;
+    this.createdAtMs = session.clock.nowMs();
     this.lostAcks = new LostAckDetector(request.ackWaitMs, session.clock);
   }
 
   isLive(): boolean {
     return !this.closed && this.session.isAlive();
+  }
+
+  /** A resumed durable gets its pending messages at once, and before any new one. */
+  isResuming(): boolean {
+    return !this.hasNewEvents && this.session.clock.nowMs() - this.createdAtMs < this.request.ackWaitMs / 10;
   }
 
   /** Receives no further messages and sends no further acks. */
@@ -338,6 +346,7 @@ export interface MessageOrigin {
 export class StanDriverMessage implements DriverMessage {
   readonly sequence: number;
   readonly timestampNs: number;
+  isResumed = false;
   private view: Buffer | undefined = undefined;
 
   constructor(

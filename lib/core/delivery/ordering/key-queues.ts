@@ -16,7 +16,7 @@ export class KeyQueues {
   readonly reader: LaneReader;
   /** The keys that have an event here. */
   private readonly queues = new Map<string | undefined, KeyQueue>();
-  /** The keys that are throttled or have events on the server, and those that were until the last `prune()`. */
+  /** The keys that are throttled or have sent events back. `prune()` removes a key once that is over. */
   private readonly remembered = new Map<string | undefined, KeyQueue>();
   private prunedAtMs = -Infinity;
   /** The events that wait or run. */
@@ -45,7 +45,7 @@ export class KeyQueues {
     return read?.decoded;
   }
 
-  /** Call it when an event starts, which begins the next turn of its key. */
+  /** Call it when an event starts, so that its key can offer the next event. */
   started(event: TrackedEvent): void {
     const queue = this.entries.get(event)?.queue;
     if (queue === undefined) return;
@@ -53,7 +53,7 @@ export class KeyQueues {
     queue.running.add(event);
     queue.returns.recordStart();
     const { perKey, clock } = this.setup;
-    // The event took its point before it waited for a slot, so the next point may be due already.
+    // The event passed the rate limit before it waited for a slot, so the next run could follow too closely.
     if (queue.rate !== undefined && clock.nowMs() - queue.offeredAtMs > maxPointAgeMs) {
       queue.throttle.delay(1_000 / (perKey.perSecond ?? Infinity));
       this.remember(queue);
@@ -95,7 +95,7 @@ export class KeyQueues {
     const queue = this.entries.get(event)?.queue;
     if (queue === undefined) return;
     this.entries.delete(event);
-    // It never failed, so it was sent back, perhaps by an earlier instance. More such events are likely to follow.
+    // A redelivered event without a retry record was sent back, perhaps by an earlier instance. More are likely to follow.
     if (event.message.redelivered && event.isSettled() && event.stored === undefined)
       this.lastReturnAtMs = Math.max(this.lastReturnAtMs, this.setup.clock.nowMs() + maxReturnGapMs);
     if (queue.offered === event) queue.offered = undefined;
@@ -155,7 +155,7 @@ export class KeyQueues {
     }
     if (queue.offered !== undefined || running.size >= queue.concurrency) return;
     const nowMs = this.setup.clock.nowMs();
-    // The scheduler drops an event whose ack wait has expired, as in an outage, so it needs no point.
+    // The scheduler drops an event whose ack wait has expired, as in an outage, so it skips the rate limit.
     const isExpired = next.ackWaitLeftMs(nowMs) <= 0;
     if (!throttle.tryTake(queue) || (!isExpired && rate?.tryTake(queue) === false)) return;
     queue.offered = waiting.shift();
@@ -163,7 +163,10 @@ export class KeyQueues {
     this.setup.offer(next);
   }
 
-  /** The first event of a queue stays, since it may be waiting for a point; but throttled keys must not fill the window. */
+  /**
+   * Naks the last event of the longest queue. A queue keeps its first event, which may be waiting for the rate limit,
+   * unless its key is throttled: many throttled keys would fill the window.
+   */
   private sendBack(): void {
     let longest: KeyQueue | undefined;
     let maxSurplus = 0;

@@ -125,7 +125,7 @@ export interface LaneReaderSetup {
   readonly ackWaitMs: number;
 }
 
-/** A delivery that is being read, or waits for earlier ones. */
+/** A delivery that is being decoded, or waits for earlier deliveries to be decoded. */
 interface Reading extends Arrival {
   /** When decoding began, in real time. */
   readonly sinceMs: number;
@@ -161,7 +161,7 @@ const loneSurrogate = /\p{Surrogate}/u;
 
 /**
  * Converts what an option's function has returned to a key. 42, 42n and "42" are the same key. A number above the safe
- * range is none, since different ids may have been rounded to it.
+ * range is rejected, since different ids may have been rounded to it.
  * @throws UnusableKeyError (STAN_UNUSABLE_KEY)
  */
 export function toKey(value: unknown, message: KeyedMessage, rule: KeyRule): string {

@@ -10,7 +10,7 @@ import type { TrackedEvent } from '../tracked-event.js';
  * its lane until it is settled or given up. A lane exists only while it has an event.
  *
  * Lanes are local to one subscription in one process. The server may redeliver a failed event to another member of the
- * queue group, so its lane waits at most two ack waits for it. With `singleActive` it waits until the event is gone.
+ * queue group, so its lane waits only for a limited time. With `singleActive` it waits while the server has the event.
  */
 export class Lanes {
   readonly reader: LaneReader;
@@ -73,7 +73,7 @@ export class Lanes {
     throw read.error;
   }
 
-  /** An event has left this process. One that had its turn keeps the lane if it will be redelivered. */
+  /** Call it when an event leaves this process. The head of a lane keeps blocking it if it will be redelivered. */
   left(event: TrackedEvent): void {
     this.reads.delete(event);
     this.reader.forget(event);
@@ -91,7 +91,7 @@ export class Lanes {
     this.awaitFailed(entry);
   }
 
-  /** An event's ack wait has restarted, which the head of a lane may be waiting for. */
+  /** Call it when an event's ack wait restarts, since an expired head can then start. */
   renewed(event: TrackedEvent): void {
     const entry = this.entries.get(event);
     // The confirmation of an in-progress ack may arrive after the event has left.
@@ -100,7 +100,7 @@ export class Lanes {
     this.arrived(entry);
   }
 
-  /** Its lane stops waiting for an event. */
+  /** Takes an event out of its lane, so that the next event can start. */
   remove(event: TrackedEvent): void {
     const entry = this.entries.get(event);
     if (entry === undefined) return;
@@ -177,13 +177,16 @@ export class Lanes {
   }
 
   /**
-   * A member of a shared group pulls only while it has room, which the events behind a failed one may have taken. So before
-   * the lane gives up, it pulls once more; the server sends redeliveries before new events.
+   * Waits for the redelivery of a failed event. The events behind it may have used up `maxInFlight`, so the lane pulls one
+   * extra event before it gives up. The server sends redeliveries before new events.
    */
   private awaitFailed(entry: LaneEntry): void {
     const { clock, ackWaitMs, isSharedGroup } = this.setup;
     const { event } = entry;
-    const timeoutMs = Math.min(redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs), maxTimerMs);
+    const timeoutMs = Math.min(
+      redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs) + this.getPostponementMs(event),
+      maxTimerMs,
+    );
     const giveUp = (): void => this.remove(event);
     if (!isSharedGroup || event.message.pullRedelivery === undefined) {
       this.giveUpAfter(entry, timeoutMs, giveUp);
@@ -197,14 +200,15 @@ export class Lanes {
   }
 
   /**
-   * The server redelivers the event when its ack wait ends, here or to another member. It sends that before later events,
-   * so if another event of the lane has arrived since, this one has gone elsewhere. Otherwise the connection may be down.
+   * Waits for the redelivery of an event whose ack wait ran out in the lane. Redeliveries come before new events, so the
+   * arrival of another event suggests that a different member got it. If nothing has arrived, the connection may be down,
+   * and the lane waits longer.
    */
   private awaitExpired(entry: LaneEntry): void {
     const { clock, ackWaitMs, isSharedGroup, expire } = this.setup;
     const { event, lane } = entry;
     const nowMs = clock.nowMs();
-    const deadlineMs = event.pending?.ackDeadlineMs ?? nowMs;
+    const deadlineMs = (event.pending?.ackDeadlineMs ?? nowMs) + this.getPostponementMs(event);
     const isOvertaken =
       isSharedGroup && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
     const timeoutAtMs = deadlineMs + (isOvertaken ? Math.min(redeliveryDelayMs, ackWaitMs) : ackWaitMs);
@@ -213,6 +217,12 @@ export class Lanes {
     entry.timeoutAtMs = timeoutAtMs;
     const timeoutMs = Math.min(Math.max(0, timeoutAtMs - nowMs), maxTimerMs);
     this.giveUpAfter(entry, timeoutMs, () => (event.isHere ? expire(event) : this.remove(event)));
+  }
+
+  /** Each resumption adds an ack wait. Their number is unknown, since the server counts other redeliveries too. */
+  private getPostponementMs({ message }: TrackedEvent): number {
+    if (message.isResumed !== true) return 0;
+    return this.setup.ackWaitMs * (message.redeliveryCount > 1 ? 2 : 1);
   }
 
   private begin(event: TrackedEvent, notBeforeMs: number): void {
@@ -263,7 +273,7 @@ interface Lane {
   readonly key: string;
   head: LaneEntry | undefined;
   tail: LaneEntry | undefined;
-  /** When the server last delivered one of them. */
+  /** When the server last delivered an event of this key. */
   lastArrivalMs: number;
 }
 
@@ -282,7 +292,7 @@ interface LaneEntry {
   timeoutAtMs: number;
 }
 
-/** For an event that cannot start: whether it waits for a redelivery without having run in its last delivery. */
+/** For an event that cannot start: true if its ack wait ran out before it could run, false if it has failed. */
 function hasExpired({ tries, pending }: TrackedEvent): boolean {
   return tries === 0 && pending !== undefined;
 }
@@ -301,6 +311,6 @@ function stopWaiting(entry: LaneEntry): void {
 }
 
 /** Compares timestamps first, because a server that lost its store gives low sequences to newer events. */
-export function byTime({ message: one }: TrackedEvent, { message: other }: TrackedEvent): number {
-  return one.timestampNs - other.timestampNs || one.sequence - other.sequence;
+export function byTime({ message: a }: TrackedEvent, { message: b }: TrackedEvent): number {
+  return a.timestampNs - b.timestampNs || a.sequence - b.sequence;
 }

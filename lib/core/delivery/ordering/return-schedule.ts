@@ -1,7 +1,7 @@
 import type { Clock } from '../../util/clock.js';
 
 /**
- * Decides when the events that one key sends back to the server return. They return one after the other, at about the
+ * Chooses the nak delays for the events that one key sends back. The events are redelivered one by one, at about the
  * rate that the key can use, so a larger backlog takes longer but causes no more redeliveries per second.
  */
 export class ReturnSchedule {
@@ -30,7 +30,7 @@ export class ReturnSchedule {
     const usable = this.measureRate(nowMs) * headroom;
     const minRate = (perSecond === undefined ? minTotalRate : maxTotalPerSecond) / activeKeys;
     const rate = Math.min(Math.max(usable, minRate), perSecond ?? Infinity);
-    // No event is needed until those that wait here have run.
+    // The key needs no redelivery until its waiting events have run.
     const neededInMs = Math.min((waitingCount / usable) * 1_000, ackWaitMs, maxFirstDelayMs);
     this.lastAtMs = Math.max(
       this.lastAtMs + 1_000 / rate,
@@ -65,13 +65,13 @@ interface KeyBacklog {
   readonly activeKeys: number;
 }
 
-/** An event cannot be recalled, so the schedule allows for runs that become faster. */
+/** A nak delay cannot be shortened, so the schedule allows for runs that become faster. */
 const headroom = 2;
 
-/** Returns per second that the active keys share however slow their runs are, since an outage may end at any time. */
+/** The minimum redeliveries per second of all keys together. Slow runs may be due to an outage, which can end at any time. */
 const minTotalRate = 100;
 
-/** Replaces `minTotalRate` for keys with `perSecond`, which is the better estimate until there are many of them. */
+/** Keys with `perSecond` get redeliveries at that rate however slow their runs are, up to this total for all keys. */
 const maxTotalPerSecond = 1_000;
 
 /** An operator may end a throttle early. */

@@ -38,7 +38,7 @@ it('recovers an event of a lane that was lost in transit at a pause, before late
     controllers: [listenerFor('updated', { lane: () => 'a' }, (price: number) => void handled.push(price))],
   })
   class SearchModule {}
-  const harness = await StanTestHarness.start({ module: SearchModule, broker: 'jetstream', clock: 'real' });
+  const harness = await StanTestHarness.start({ module: SearchModule, broker: { jetstream: true, clock: 'real' } });
   cleanUpAfterTest(() => harness.close());
   const connection = await connect({ servers: harness.broker.url });
   cleanUpAfterTest(() => connection.close());
