@@ -46,7 +46,7 @@ export async function simulateDay(seed: number, isJetStream: boolean, plan = pla
   } finally {
     time.close();
   }
-  return { plan, violations: rules.violations, timeline: rules.timeline };
+  return { plan, violations: rules.violations, coverage: rules.coverage, timeline: rules.timeline };
 }
 
 /** A service with default options apart from the plan's, its publisher, and the partner that its handler calls. */
@@ -169,7 +169,6 @@ class Day {
   private async silence(forMs: number | undefined): Promise<void> {
     const pod = this.pods[0]!;
     pod.link.silence(forMs);
-    if (forMs === undefined) this.rules.abandonedConnection(pod.instance);
     await this.awaitContact([pod], forMs ?? this.plan.latencyMs + 1);
   }
 
@@ -233,8 +232,10 @@ class Day {
     const clientId = `pod-${this.all.length + 1}`;
     const link = this.network.addHost(broker, {
       onReceived: (data) => {
-        for (const [, id] of data.toString('latin1').matchAll(/\{"id":(\d+),"key"/g))
-          rules.delivered(instance, Number(id));
+        for (const id of parseIds(data)) rules.delivered(instance, id);
+      },
+      onAddressed: (data, isLost) => {
+        for (const id of parseIds(data)) rules.sent(instance, id, isLost);
       },
       onSent: () => pod.onSent?.(),
     });
@@ -347,6 +348,10 @@ class Day {
     }
     return isPoison ? { runMs: 5, error: new Error('bad event') } : { runMs };
   }
+}
+
+function parseIds(data: Buffer): number[] {
+  return [...data.toString('latin1').matchAll(/\{"id":(\d+),"key"/g)].map(([, id]) => Number(id));
 }
 
 interface Work {

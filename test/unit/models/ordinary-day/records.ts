@@ -7,6 +7,8 @@ export interface Instance {
   readonly name: string;
   readonly server: ServerStan;
   state: 'starting' | 'up' | 'stopping' | 'stopped' | 'killed';
+  /** The instances that have run at the same time. Its predecessors and successors are not among them. */
+  readonly peers: Set<Instance>;
   /** When it last had no free slot of `concurrency` or no free connection. */
   busyAtMs: number;
   readonly keyBusyAtMs: Map<Key, number>;
@@ -15,10 +17,10 @@ export interface Instance {
   /** The periods in which the broker received nothing from it. */
   readonly gaps: Period[];
   lastStartMs: number;
-  /** When the manual ack of its last run that began before a pause was due. */
+  /** When it had acked the runs that began before a pause, and closed its subscription. */
   drainedAtMs?: number;
-  /** Whether the broker still has a silent connection of it. */
-  hasAbandonedConnection?: boolean;
+  /** Until then, a failure or a loss of contact may explain a health problem. */
+  troubledUntilMs: number;
 }
 
 export interface Period {
@@ -50,7 +52,9 @@ export interface Event {
   deliveredAtMs: number;
   /** When each instance first received it. */
   readonly receivers: Map<Instance, number>;
-  readonly deliveries: { readonly instance: Instance; readonly isDuringPause: boolean }[];
+  /** Where the broker has last sent it, whether or not it has arrived. */
+  addressee?: Instance;
+  readonly deliveries: { readonly instance: Instance; readonly atMs: number; readonly isDuringPause: boolean }[];
   /** Whether it has started in an instance that cannot tell its earlier deliveries from crashes. */
   mayBeBlamed?: boolean;
   failed?: { readonly instance: Instance; readonly untilMs: number };
@@ -61,8 +65,11 @@ export interface Event {
   readonly successes: Instance[];
   /** Whether it has succeeded or is dead-lettered. */
   isDone: boolean;
+  /** When its last run ended. */
+  endedAtMs: number;
+  /** Whether the ack of one of its runs may have been lost or late. */
   mayRepeat?: boolean;
-  /** Whether a delivery, an ack or a nak of it may have been lost. */
+  /** Whether it was sent to, or held by, an instance that was killed or out of contact. */
   isDisturbed?: boolean;
 }
 
@@ -71,4 +78,9 @@ export interface Run {
   readonly event: Event;
   readonly startMs: number;
   readonly deliveredAtMs: number;
+}
+
+/** When the instance last regained contact with the broker; `Infinity` while it has none. */
+export function getContactMs({ gaps }: Instance): number {
+  return gaps.at(-1)?.untilMs ?? -Infinity;
 }

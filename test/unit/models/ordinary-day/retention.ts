@@ -3,6 +3,7 @@ import type { StanBroker } from 'nestjs-stan/broker';
 
 import { channelz } from '../../../../lib/broker/monitoring/streaming-pages.js';
 import { MonitoringView } from '../../../../lib/broker/monitoring/view.js';
+import type { Coverage } from './coverage.js';
 import type { Plan } from './plan.js';
 import type { Event, Instance } from './records.js';
 import { elapse } from './virtual-time.js';
@@ -44,10 +45,13 @@ export class Retention {
   }
 
   /** @param lost - the dropped events that were neither handled nor dead-lettered */
-  findViolation(lost: readonly Event[]): string | undefined {
+  findViolation(lost: readonly Event[], coverage: Coverage): string | undefined {
     // Each instance reports the loss of the whole group.
     const count = Math.max(0, ...this.reported.values());
-    const minCount = this.isExact() ? lost.length : Number(lost.some((event) => this.isWitnessed(event)));
+    const witnessed = lost.filter((event) =>
+      coverage.checks('loss', event, !this.isExact() && !this.isWitnessed(event)),
+    );
+    const minCount = this.isExact() ? lost.length : Math.min(1, witnessed.length);
     const isWrong = count > lost.length + this.countUnacked() || count < minCount;
     return isWrong ? `${lost.length} events are lost, and ${count} reported` : undefined;
   }
@@ -63,7 +67,7 @@ export class Retention {
   }
 
   /** False in the cases in which the reference says that no running instance can know of the loss. */
-  private isWitnessed({ id, deliveries, emittedAtMs }: Event): boolean {
+  private isWitnessed({ id, deliveries, isDisturbed = false }: Event): boolean {
     const holder = deliveries.at(-1)?.instance;
     if (holder !== undefined) {
       // An instance that stops leaves its events to the others, until none is left.
@@ -73,14 +77,11 @@ export class Retention {
         ![...this.departures.values()].some(({ atMs, wasLast }) => wasLast && atMs >= leftAtMs)
       );
     }
+    // Its only delivery was lost in transit.
+    if (this.isJetStream && isDisturbed) return false;
     // An event that was never sent shows as a gap before the next delivery.
     const next = [...this.events.values()].find((event) => event.id > id && event.receivers.size > 0);
     const seenAtMs = Math.min(...(next?.receivers.values() ?? []));
-    const silences = [...this.events.values()]
-      .flatMap(({ receivers }) => [...receivers.keys()])
-      .flatMap(({ gaps }) => gaps);
-    const mayBeLostInTransit = silences.some(({ fromMs, untilMs }) => fromMs <= seenAtMs && untilMs >= emittedAtMs);
-    if (this.isJetStream && mayBeLostInTransit) return false;
     return ![...this.departures].some(
       ([instance, { atMs }]) =>
         (instance.state === 'killed' || next?.receivers.has(instance) === true) && Math.abs(atMs - seenAtMs) < checkMs,

@@ -1,8 +1,11 @@
 import { RetryLaterException } from 'nestjs-stan';
 import type { ServerStan } from 'nestjs-stan';
 
+import { Coverage } from './coverage.js';
 import { ackWaitMs, getServerAckWaitMs } from './plan.js';
+import { OrderRule } from './order-rule.js';
 import type { Plan } from './plan.js';
+import { getContactMs } from './records.js';
 import type { Event, Instance, Key, Rate, Rule, Run } from './records.js';
 import { Retention } from './retention.js';
 import { StartRules } from './start-rules.js';
@@ -13,7 +16,8 @@ const slackMs = 1_000;
 /** STAN shortens the ack wait of an event that it takes from a leaving member by about this much. */
 const handoverMs = 1_150;
 
-const pullExpiryMs = 30_000;
+/** The default of `version.gapWarnMs`. */
+const gapWarnMs = 60_000;
 
 /** A loss is reported within this time. */
 const lossReportMs = 15_000;
@@ -26,8 +30,10 @@ export class Rules {
   /** The first violation of each rule. */
   readonly violations: Partial<Record<Rule, string>> = {};
   readonly timeline: string[] = [];
+  readonly coverage = new Coverage();
   readonly retention: Retention;
   readonly starts: StartRules;
+  private readonly order: OrderRule;
   /** An event's id is its sequence. */
   private readonly events = new Map<number, Event>();
   private readonly open = new Set<Event>();
@@ -36,17 +42,10 @@ export class Rules {
   private readonly keys = new Map<string, Key>();
   private readonly rate: Rate = { lastStartMs: -Infinity, usedUpAtMs: -Infinity };
   private readonly originMs = Date.now();
-  /** Until then, a failure may explain a health problem. */
-  private troubledUntilMs = -Infinity;
-  /** False after a kill, a failure, a loss of contact or a run that outlasted the ack wait. */
-  private isPlain = true;
-  /** Until then, a pause or a loss of contact may explain why an event waits. */
-  private heldUntilMs = -Infinity;
   /** Since when no stored event is left to handle, and nothing runs. */
   private quietSinceMs = Date.now();
   private pauseEndMs = -Infinity;
   private lastPunctualStartMs = -Infinity;
-  private disturbedUntilMs = -Infinity;
   private readonly serverAckWaitMs: number;
 
   constructor(
@@ -57,7 +56,8 @@ export class Rules {
     this.retention = new Retention(plan, isJetStream, this.events);
     const isDropped = (event: Event) => this.retention.isDropped(event);
     const violate = (rule: Rule, text: string) => this.violate(rule, text);
-    this.starts = new StartRules(plan, isJetStream, this.instances, this.runs, isDropped, violate);
+    this.starts = new StartRules(plan, isJetStream, this.instances, this.runs, this.coverage, violate);
+    this.order = new OrderRule(plan, isJetStream, isDropped, this.coverage, violate);
   }
 
   record(text: string): void {
@@ -69,12 +69,15 @@ export class Rules {
       name,
       server,
       state: 'starting',
+      peers: new Set(this.instances.filter(({ state }) => state !== 'stopped' && state !== 'killed')),
       busyAtMs: 0,
       keyBusyAtMs: new Map(),
       fullAtMs: 0,
       gaps: [],
+      troubledUntilMs: -Infinity,
       lastStartMs: -Infinity,
     };
+    for (const peer of instance.peers) peer.peers.add(instance);
     this.instances.push(instance);
     return instance;
   }
@@ -90,40 +93,30 @@ export class Rules {
 
   stopped(instance: Instance): void {
     this.setState(instance, 'stopped');
+    this.order.emptiedLanes(instance);
   }
 
   killed(instance: Instance): void {
-    this.isPlain = false;
+    for (const event of this.disturbEvents(instance)) this.order.lost(event);
     this.setState(instance, 'killed');
   }
 
   paused(forMs: number): void {
     this.starts.paused(forMs);
-    this.holdUntil(Date.now() + forMs);
+    for (const instance of this.instances) this.order.emptiedLanes(instance);
     this.pauseEndMs = Date.now() + forMs;
   }
 
-  /** Acks and deliveries may be lost from now on, and those that are under way too. */
   lostContact(instance: Instance): void {
     this.record(`${instance.name} loses contact`);
-    this.isPlain = false;
     instance.gaps.push({ fromMs: Date.now(), untilMs: Infinity });
-    for (const event of this.events.values())
-      if (this.open.has(event) || event.dueAtMs > Date.now() - slackMs) event.mayRepeat = event.isDisturbed = true;
-  }
-
-  /** JetStream sends events to the pull requests of a silent connection until they expire. */
-  abandonedConnection(instance: Instance): void {
-    instance.hasAbandonedConnection = true;
-    if (this.isJetStream) this.holdUntil(Date.now() + pullExpiryMs);
+    this.disturbEvents(instance);
   }
 
   regainedContact(instance: Instance): void {
     this.record(`${instance.name} regains contact`);
     instance.gaps.at(-1)!.untilMs = Date.now();
-    // The server may go on sending events to the old connection.
-    this.disturbedUntilMs = Date.now() + ackWaitMs;
-    this.holdUntil(Date.now() + this.serverAckWaitMs);
+    instance.troubledUntilMs = Math.max(instance.troubledUntilMs, Date.now() + this.serverAckWaitMs + ackWaitMs);
   }
 
   emitted(name: string, isPoison: boolean): Event {
@@ -146,24 +139,39 @@ export class Rules {
       receivers: new Map(),
       deliveries: [],
       failures: 0,
+      endedAtMs: -Infinity,
       isDone: false,
     };
-    if (this.isOutOfContact() || Date.now() < this.disturbedUntilMs) event.mayRepeat = event.isDisturbed = true;
+    this.coverage.checks('handled', event);
     key.events.push(event);
     this.events.set(event.id, event);
     this.open.add(event);
     return event;
   }
 
+  sent(instance: Instance, id: number, isLost: boolean): void {
+    const event = this.events.get(id)!;
+    event.addressee = instance;
+    // A delivery that is held up is lost if its instance has given up the connection by then.
+    if (isLost || getContactMs(instance) === Infinity) this.loseInTransit(event);
+    if (this.isJetStream) return;
+    // STAN sends new events in order, also to the inbox of a dead session, which the network does not see.
+    for (const earlier of this.open)
+      if (earlier.id < id && earlier.addressee === undefined && earlier.isDisturbed !== true)
+        this.loseInTransit(earlier);
+  }
+
   delivered(instance: Instance, id: number): void {
     this.record(`${instance.name} receives ${id}`);
     const event = this.events.get(id)!;
+    const isOverdue = event.receivers.size > 0 && Date.now() - event.deliveredAtMs > this.serverAckWaitMs - handoverMs;
     Object.assign(event, { holder: instance, deliveredAtMs: Date.now() });
     this.starts.delivered(instance, event);
-    event.deliveries.push({ instance, isDuringPause: this.isPaused(instance) });
+    event.deliveries.push({ instance, atMs: Date.now(), isDuringPause: this.isPaused(instance) });
+    this.order.delivered(instance, event);
     // STAN counts the ack wait of an event that it resends to a resumed durable from the end of the previous one.
-    const isResent = event.receivers.size > 0 && Math.abs(Date.now() - this.pauseEndMs) < slackMs;
-    if (isResent && !this.isJetStream) event.mayRepeat = true;
+    const isResent = isOverdue && Math.abs(Date.now() - this.pauseEndMs) < slackMs;
+    if (isResent && !this.isJetStream && instance.peers.size > 0) event.mayRepeat = true;
     if (!event.receivers.has(instance)) event.receivers.set(instance, Date.now());
   }
 
@@ -188,10 +196,12 @@ export class Rules {
 
   runStarted(instance: Instance, id: number): Run {
     const event = this.events.get(id)!;
-    const run = { instance, event, startMs: Date.now(), deliveredAtMs: event.deliveredAtMs };
+    const delivery = event.deliveries.findLast((each) => each.instance === instance);
+    const run = { instance, event, startMs: Date.now(), deliveredAtMs: delivery?.atMs ?? event.deliveredAtMs };
     if (instance.state === 'killed') return run;
     this.record(`${instance.name} starts ${id}`);
     this.quietSinceMs = run.startMs;
+    this.order.check(run);
     this.starts.check(run);
     this.runs.add(run);
     if (!this.isJetStream) instance.busyAtMs = run.startMs;
@@ -215,10 +225,14 @@ export class Rules {
     // STAN cannot restart an ack wait, so there the wait for a slot counts too.
     const tookMs = nowMs - (this.isJetStream ? run.startMs : run.deliveredAtMs);
     const { timeoutMs, connections, ackAfterMs = 0, backoffMs } = this.plan;
-    if (run.startMs < this.pauseEndMs) instance.drainedAtMs = nowMs + ackAfterMs;
-    const isLate = tookMs + ackAfterMs > ackWaitMs - (this.isJetStream ? ackWaitMs * 0.05 : handoverMs);
-    event.mayRepeat ||= isLate && timeoutMs === undefined && connections === undefined;
-    this.isPlain &&= error === undefined && nowMs - run.startMs < ackWaitMs;
+    if (run.startMs < this.pauseEndMs) instance.drainedAtMs = nowMs + ackAfterMs + this.plan.latencyMs * 4;
+    const wasHandedOver = [...event.receivers.keys()].some(({ state }) => state === 'stopping' || state === 'stopped');
+    const marginMs = !this.isJetStream && wasHandedOver ? handoverMs : ackWaitMs * 0.05;
+    const isLate = timeoutMs === undefined && tookMs + ackAfterMs > ackWaitMs - marginMs;
+    const mayHaveMoved = isLate && instance.peers.size > 0;
+    event.mayRepeat ||= connections === undefined && (mayHaveMoved || getContactMs(instance) >= run.deliveredAtMs);
+    event.mayBeBlamed ||= error !== undefined || isLate;
+    event.endedAtMs = nowMs;
     if (error === undefined) {
       event.successes.push(instance);
       this.finish(event);
@@ -228,6 +242,7 @@ export class Rules {
     const delayMs = isDeferred ? error.delayMs : 0;
     event.isAtFault ||= isAtFault;
     this.starts.failed(run, delayMs, isDeferred && error.throttle);
+    this.order.failed(run, delayMs, this.isPaused(instance) || run.startMs < this.pauseEndMs);
     const { serverAckWaitMs } = this;
     event.dueAtMs =
       nowMs + Math.max(delayMs + (this.isJetStream ? 0 : serverAckWaitMs), serverAckWaitMs, ...(backoffMs ?? []));
@@ -237,7 +252,7 @@ export class Rules {
     if (error instanceof RetryLaterException && error.throttle)
       limited.usedUpAtMs = Math.max(limited.usedUpAtMs, nowMs + delayMs);
     if (this.plan.hasLane && !this.isJetStream) event.key.usedUpAtMs = Math.max(event.key.usedUpAtMs, nowMs + delayMs);
-    this.troubledUntilMs = Math.max(this.troubledUntilMs, nowMs + delayMs + serverAckWaitMs * 2);
+    instance.troubledUntilMs = Math.max(instance.troubledUntilMs, nowMs + delayMs + serverAckWaitMs * 2);
   }
 
   /** Call it when a run has failed with an ordinary error, and no retry follows in the same delivery. */
@@ -251,19 +266,10 @@ export class Rules {
   /** Call it several times per ack wait. */
   check(): void {
     this.sampleRuns();
-    if (this.isOutOfContact()) return;
-    // A version that waits in a backlog is reported as missing.
-    const mayHaveGap = this.plan.hasVersion === true && this.open.size > 0;
-    const isTroubled = mayHaveGap || Date.now() <= this.troubledUntilMs + slackMs;
+    const stored = this.listStored();
     for (const instance of this.instances.filter(({ state }) => state === 'up')) {
-      // An early version waits in a slot or in the store, which cannot be seen from outside.
-      // Nor can the time for which a lane or a window waits for a dropped event.
-      if (this.plan.hasVersion !== true && this.listDropped().length === 0) this.checkIdle(instance);
-      // The rule `loss` covers the reports of lost events.
-      const problem = isTroubled
-        ? undefined
-        : instance.server.serverState.listProblems().find(({ kind }) => kind !== 'lost-events');
-      if (problem !== undefined) this.violate('health', `${instance.name}: ${problem.cause}`);
+      this.checkIdle(instance);
+      if (Date.now() > this.pauseEndMs + ackWaitMs + slackMs) this.checkHealth(instance, stored);
     }
   }
 
@@ -275,7 +281,11 @@ export class Rules {
   /** Whether all events are done, and health has had its time to recover. */
   isOver(): boolean {
     const lastEndMs = Math.max(...[...this.keys.values()].map((key) => key.lastEndMs));
-    const endMs = Math.max(this.troubledUntilMs + slackMs, lastEndMs + this.serverAckWaitMs) + ackWaitMs / 4;
+    const troubledUntilMs = Math.max(
+      this.pauseEndMs + ackWaitMs,
+      ...this.instances.map((instance) => instance.troubledUntilMs),
+    );
+    const endMs = Math.max(troubledUntilMs + slackMs, lastEndMs + this.serverAckWaitMs) + ackWaitMs / 4;
     if (this.listStored().length > 0 || this.runs.size > 0) this.quietSinceMs = Date.now();
     // An instance may still hold dropped events and run them. After that it needs time to report the others.
     const quietMs = this.open.size > 0 ? this.serverAckWaitMs * 2 + lossReportMs : 0;
@@ -285,17 +295,64 @@ export class Rules {
   checkEnd(logLines: readonly string[]): void {
     const left = this.listStored();
     if (left.length > 0) this.violate('handled', `${left.length} events are left, first ${left[0]!.id}`);
-    const wrongCount = this.retention.findViolation(this.listDropped());
+    const wrongCount = this.retention.findViolation(this.listDropped(), this.coverage);
     if (wrongCount !== undefined) this.violate('loss', wrongCount);
-    const twice = [...this.events.values()].filter(
-      ({ successes, mayRepeat }) =>
-        (!mayRepeat || this.plan.connections !== undefined) &&
-        successes.filter(({ state }) => state !== 'killed').length > 1,
+    for (const event of this.events.values()) if (event.successes.length > 0) this.checkOnce(event);
+    this.order.checkLog(logLines);
+    this.checkBlame(logLines);
+  }
+
+  private checkOnce(event: Event): void {
+    const { id, successes, mayRepeat = false } = event;
+    // An instance recognizes the events that it has handled, and an event store those of all instances.
+    const isExempt = mayRepeat && this.plan.connections === undefined && this.instances.length > 1;
+    const maxCount = this.coverage.checks('once', event, isExempt) ? 1 : new Set(successes).size;
+    if (successes.length > maxCount) this.violate('once', `event ${id} succeeded ${successes.length} times`);
+  }
+
+  private checkBlame(logLines: readonly string[]): void {
+    const blames = logLines.filter((line) => line.includes('may be the cause'));
+    for (const event of this.events.values()) {
+      if (!this.coverage.checks('log', event, event.mayBeBlamed === true || event.isDisturbed === true)) continue;
+      const blame = blames.find((line) => line.includes(`event ${event.id} `));
+      if (blame !== undefined) this.violate('log', blame);
+    }
+  }
+
+  private checkHealth(instance: Instance, stored: readonly Event[]): void {
+    const nowMs = Date.now();
+    const isTroubled = nowMs <= Math.max(instance.troubledUntilMs, getContactMs(instance)) + slackMs;
+    for (const event of stored) if (event.holder === instance) this.coverage.checks('health', event, isTroubled);
+    if (isTroubled) return;
+    // A version that waits in a backlog is reported as missing, until the next sweep.
+    const isMissing = ({ emittedAtMs, isDone, endedAtMs }: Event) =>
+      nowMs - emittedAtMs >= gapWarnMs && (!isDone || nowMs - endedAtMs < slackMs * 2);
+    for (const { kind, cause } of instance.server.serverState.listProblems()) {
+      // The rule `loss` covers the reports of lost events.
+      if (kind === 'lost-events' || (kind === 'missing-version' && [...this.events.values()].some(isMissing))) continue;
+      this.violate('health', `${instance.name}: ${cause}`);
+    }
+  }
+
+  private loseInTransit(event: Event): void {
+    this.record(`${event.id} is lost or held up in transit`);
+    event.isDisturbed = true;
+    event.dueAtMs = Math.max(event.dueAtMs, Date.now() + this.serverAckWaitMs);
+    this.order.lost(event);
+  }
+
+  /** Marks and returns the events that the instance holds, or whose acks are still on their way. */
+  private disturbEvents(instance: Instance): Event[] {
+    const { ackAfterMs = 0, latencyMs } = this.plan;
+    const isAckPending = (event: Event) => Date.now() <= event.endedAtMs + ackAfterMs + latencyMs * 2;
+    const held = [...this.events.values()].filter(
+      (event) => event.addressee === instance && (!event.isDone || isAckPending(event)),
     );
-    if (twice.length > 0) this.violate('once', `${twice.length} events succeeded twice, first ${twice[0]!.id}`);
-    const isExcused = (line: string) => this.events.get(Number(/event (\d+)/.exec(line)?.[1]))?.mayBeBlamed === true;
-    const blame = logLines.find((line) => line.includes('may be the cause') && !isExcused(line));
-    if (blame !== undefined && this.isPlain) this.violate('log', blame);
+    for (const event of held) {
+      event.isDisturbed = true;
+      event.mayRepeat ||= isAckPending(event);
+    }
+    return held;
   }
 
   private listStored(): Event[] {
@@ -310,15 +367,6 @@ export class Rules {
     event.isDone = true;
     event.key.lastEndMs = Date.now();
     this.open.delete(event);
-  }
-
-  private holdUntil(untilMs: number): void {
-    this.heldUntilMs = Math.max(this.heldUntilMs, untilMs);
-    this.troubledUntilMs = Math.max(this.troubledUntilMs, untilMs + ackWaitMs);
-  }
-
-  private isOutOfContact(): boolean {
-    return this.instances.some(({ gaps }) => gaps.at(-1)?.untilMs === Infinity);
   }
 
   private get concurrency(): number {
@@ -342,29 +390,45 @@ export class Rules {
 
   private checkIdle(instance: Instance): void {
     const nowMs = Date.now();
-    const { hasLane, perKey, maxInFlight = perKey === undefined ? 64 : 1_000 } = this.plan;
+    const { hasLane, hasVersion = false, perKey, maxInFlight = perKey === undefined ? 64 : 1_000 } = this.plan;
     const { running, waiting } = instance.server.load().find(({ subject }) => subject === 'work')!;
     const failed = [...this.open].filter((one) => one.failed?.instance === instance && one.failed.untilMs > nowMs);
     if (running + waiting + failed.length >= maxInFlight) instance.fullAtMs = nowMs;
+    // An early version waits in its slot, without calling the handler.
+    if (hasVersion && running >= this.concurrency) instance.busyAtMs = nowMs;
     // With `singleActive` only one instance works, so any busy one counts.
     const peers = this.plan.singleActive === true ? this.instances : [instance];
-    const busyAtMs = Math.max(...peers.map((peer) => peer.busyAtMs));
+    const busyAtMs = Math.max(
+      ...peers.map((peer) => Math.max(peer.busyAtMs, getContactMs(peer) + this.serverAckWaitMs)),
+    );
     const fullAtMs = Math.max(...peers.map((peer) => peer.fullAtMs));
     // The server chooses who gets an event that is handed over, and may choose a busy instance.
     const handsOver = this.isJetStream && this.plan.timeoutMs !== undefined;
     const lanes = new Set<Key>();
     for (const event of this.open) {
       const { key, holder } = event;
-      if (hasLane && lanes.has(key)) continue;
+      if (this.retention.isDropped(event)) {
+        // Its lane cannot know that, and waits for its redelivery.
+        if (hasLane && holder !== undefined)
+          key.usedUpAtMs = Math.max(
+            key.usedUpAtMs,
+            Math.max(event.dueAtMs, event.deliveredAtMs) + this.serverAckWaitMs * 2,
+          );
+        continue;
+      }
+      const reachableAtMs = event.addressee === undefined ? 0 : getContactMs(event.addressee) + this.serverAckWaitMs;
+      this.coverage.checks('idle', event, reachableAtMs > nowMs);
+      if ((hasLane || hasVersion) && lanes.has(key)) continue;
       lanes.add(key);
       const sinceMs = Math.max(
-        this.heldUntilMs,
+        this.pauseEndMs,
+        reachableAtMs,
         busyAtMs,
         instance.keyBusyAtMs.get(key) ?? 0,
         holder === instance ? 0 : fullAtMs,
         event.dueAtMs,
         handsOver && holder !== instance ? event.deliveredAtMs : 0,
-        hasLane ? key.lastEndMs : 0,
+        hasLane || hasVersion ? key.lastEndMs : 0,
         key.usedUpAtMs,
         this.rate.usedUpAtMs,
       );
@@ -376,13 +440,13 @@ export class Rules {
   private checkSpacing({ instance, event, startMs }: Run): void {
     const { perSecond, connections } = this.plan;
     // A run that has its point may still wait for a connection.
-    if (perSecond === undefined || connections !== undefined) return;
+    if (perSecond === undefined || !this.coverage.checks('spacing', event, connections !== undefined)) return;
     // An instance reserves its next point, and uses it late if a pause or a loss of contact has held it up.
     const isAfterPause = instance.lastStartMs < this.pauseEndMs && Math.abs(startMs - this.pauseEndMs) < slackMs;
     const isAfterGap = instance.gaps.some(
       ({ fromMs, untilMs }) => instance.lastStartMs <= fromMs && startMs < untilMs + slackMs,
     );
-    if (this.isJetStream && (isAfterPause || isAfterGap)) return;
+    if (!this.coverage.checks('spacing', event, this.isJetStream && (isAfterPause || isAfterGap))) return;
     const gapMs = startMs - this.lastPunctualStartMs;
     this.lastPunctualStartMs = startMs;
     if (gapMs < 1_000 / perSecond - 150)
@@ -400,8 +464,6 @@ export class Rules {
 
   private setState(instance: Instance, state: Instance['state']): void {
     instance.state = state;
-    // The silent connection still subscribes to the inbox, which keeps the last pull requests of the new one open.
-    if (instance.hasAbandonedConnection === true && state !== 'stopped') this.abandonedConnection(instance);
     this.record(`${instance.name} is ${state}`);
   }
 

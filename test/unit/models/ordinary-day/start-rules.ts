@@ -1,30 +1,20 @@
-import { ackWaitMs, getServerAckWaitMs } from './plan.js';
+import type { Coverage } from './coverage.js';
+import { ackWaitMs } from './plan.js';
 import type { Plan } from './plan.js';
 import type { Event, Instance, Period, Rule, Run } from './records.js';
-
-/** How long a lane waits for an expired event once another of its events has arrived. */
-const overtakenMs = 500;
 
 /** A longer delay is never spent in the instance on JetStream. */
 const maxHeldMs = ackWaitMs * 0.75;
 
-/** The rules that forbid a run to start: `order`, `limit`, `delay` and `exclusive`. */
+/** The rules that forbid a run to start: `limit`, `delay` and `exclusive`. */
 export class StartRules {
   private readonly delays = new Map<Event, Period & { readonly instance: Instance }>();
-  /** When each event was delivered since its last run. */
-  private readonly arrivalsMs = new Map<Event, number[]>();
-  private readonly lastArrivalsMs = new Map<Event, number>();
-  private readonly redeliveries: { readonly instance: Instance; readonly atMs: number }[] = [];
-  /** The events that their lane has stopped waiting for. */
-  private readonly givenUp = new Set<Event>();
-  /** The events that an instance has received while it was finishing its runs for a pause. */
-  private readonly receivedInPause = new Set<Event>();
   /** By instance and event: since when a run with `version` has had its slot without calling the handler. */
   private readonly slotsMs = new Map<string, number>();
   /** By instance, and with `perKey` by key. */
   private readonly throttles = new Map<string, Period[]>();
   private readonly lastStartsMs = new Map<string, number>();
-  private readonly pauses: (Period & { readonly runs: readonly Run[] })[] = [];
+  private readonly pauses: Period[] = [];
   /** A run that has its slot may still read its retry record before the handler is called. */
   private readonly graceMs: number;
 
@@ -33,7 +23,7 @@ export class StartRules {
     private readonly isJetStream: boolean,
     private readonly instances: readonly Instance[],
     private readonly runs: ReadonlySet<Run>,
-    private readonly isDropped: (event: Event) => boolean,
+    private readonly coverage: Coverage,
     private readonly violate: (rule: Rule, text: string) => void,
   ) {
     this.graceMs = plan.latencyMs * 10;
@@ -41,21 +31,14 @@ export class StartRules {
 
   /** Call it before the run is added to the others. */
   check(run: Run): void {
-    this.checkOrder(run);
     this.checkLimits(run);
     this.checkDelays(run);
     this.checkExclusive(run);
-    this.arrivalsMs.delete(run.event);
     this.leftSlot(run.instance, run.event.id);
   }
 
   delivered(instance: Instance, event: Event): void {
     const nowMs = Date.now();
-    this.arrivalsMs.set(event, [...(this.arrivalsMs.get(event) ?? []), nowMs]);
-    if (this.lastArrivalsMs.has(event)) this.redeliveries.push({ instance, atMs: nowMs });
-    this.lastArrivalsMs.set(event, nowMs);
-    if (this.pause?.runs.some((run) => run.instance === instance && this.runs.has(run)) === true)
-      this.receivedInPause.add(event);
     // After a crash, the only instance recovers the unacked events, and with them those due within one ack wait.
     const delay = this.delays.get(event);
     if (!this.isJetStream || delay?.instance.state !== 'killed' || delay.untilMs - nowMs > ackWaitMs) return;
@@ -85,67 +68,18 @@ export class StartRules {
   }
 
   paused(forMs: number): void {
-    this.pauses.push({ fromMs: Date.now(), untilMs: Date.now() + forMs, runs: [...this.runs] });
+    this.pauses.push({ fromMs: Date.now(), untilMs: Date.now() + forMs });
   }
 
   private get pause() {
     return this.pauses.at(-1);
   }
 
-  private checkOrder({ instance, event }: Run): void {
-    const { hasLane, hasVersion, singleActive } = this.plan;
-    const isPromised = (earlier: Event): boolean => {
-      if (hasVersion === true) return true;
-      if (!hasLane || earlier.isDisturbed === true || this.isDropped(earlier)) return false;
-      if (singleActive === true) return true;
-      // A lane cannot wait for an event that another instance has received, or that a pause has handed to one.
-      if (earlier.receivers.size !== 1 || !earlier.receivers.has(instance) || this.mayHaveMoved(earlier)) return false;
-      if (this.isPausedInDelay(earlier) || this.isOverdue(earlier) || this.isCrowdedOut(earlier))
-        this.givenUp.add(earlier);
-      return !this.givenUp.has(earlier);
-    };
-    const overtaken = event.key.events.find((other) => other.id < event.id && !other.isDone && isPromised(other));
-    if (overtaken !== undefined)
-      this.violate('order', `${instance.name} starts ${event.id} before ${overtaken.id} is done`);
-  }
-
-  private mayHaveMoved(event: Event): boolean {
-    const { instances, episodes } = this.plan;
-    const hasPeers = instances > 1 || episodes.some(({ type }) => type === 'scale' || type === 'deploy');
-    return hasPeers && (event.emittedAtMs < (this.pause?.untilMs ?? -Infinity) || this.receivedInPause.has(event));
-  }
-
-  /** A pause empties the lanes, and ends the delays that are spent in the instance. */
+  /** A pause ends the delays that are spent in the instance. */
   private isPausedInDelay(event: Event): boolean {
     const delay = this.delays.get(event);
     if (delay === undefined || delay.untilMs === delay.fromMs) return false;
     return this.pauses.some(({ fromMs, untilMs }) => fromMs < delay.untilMs && untilMs > delay.fromMs);
-  }
-
-  /** Whether the event's ack wait has run out in its lane, and the lane's time for its redelivery is over. */
-  private isOverdue(event: Event): boolean {
-    if (this.isJetStream && this.plan.timeoutMs !== undefined) return false;
-    const nowMs = Date.now();
-    const arrivedAtMs = this.arrivalsMs.get(event)?.findLast((atMs) => atMs < nowMs - this.graceMs);
-    if (arrivedAtMs === undefined) return false;
-    const serverAckWaitMs = getServerAckWaitMs(this.plan, this.isJetStream);
-    const deadlineMs = arrivedAtMs + serverAckWaitMs;
-    const isOvertaken = event.key.events.some(
-      (other) => other !== event && (this.lastArrivalsMs.get(other) ?? -Infinity) > deadlineMs - overtakenMs,
-    );
-    return nowMs >= deadlineMs + (isOvertaken ? overtakenMs : serverAckWaitMs);
-  }
-
-  /** Whether the lane's time for a failed event is over, and its last pull has brought another redelivery. */
-  private isCrowdedOut(event: Event): boolean {
-    const delay = this.delays.get(event);
-    if (!this.isJetStream || delay === undefined) return false;
-    const limitMs = delay.untilMs + ackWaitMs * 2;
-    if (Date.now() < limitMs || (this.arrivalsMs.get(event)?.[0] ?? Infinity) < limitMs) return false;
-    const pulledAtMs = limitMs - ackWaitMs / 2;
-    return this.redeliveries.some(
-      ({ instance, atMs }) => instance === delay.instance && atMs >= pulledAtMs && atMs <= pulledAtMs + this.graceMs,
-    );
   }
 
   private checkLimits(run: Run): void {
@@ -161,10 +95,13 @@ export class StartRules {
     if (ofKey.length >= (hasLane ? 1 : (perKey?.concurrency ?? Infinity)))
       this.violate('limit', `${text} beside ${ofKey.length} runs of its key`);
     if (here.some((other) => other.event === event)) this.violate('limit', `${text}, which it is running`);
-    if (perKey?.perSecond === undefined || connections !== undefined) return;
+    // A run that has its point may still wait for a connection or for its retry record.
+    const mayBeLate = perKey?.perSecond !== undefined && (connections !== undefined || event.isDisturbed === true);
+    this.coverage.checks('limit', event, mayBeLate);
+    if (perKey?.perSecond === undefined) return;
     const gapMs = startMs - (this.lastStartsMs.get(this.getScope(run)) ?? -Infinity);
     this.lastStartsMs.set(this.getScope(run), startMs);
-    if (gapMs < 1_000 / perKey.perSecond - 150 && event.isDisturbed !== true)
+    if (gapMs < 1_000 / perKey.perSecond - 150 && !mayBeLate)
       this.violate('limit', `${text} ${gapMs} ms after a run of its key`);
   }
 
@@ -180,25 +117,28 @@ export class StartRules {
       this.violate('delay', `${text} during a throttle`);
 
     const delay = this.delays.get(event);
+    if (delay !== undefined || this.pause !== undefined || this.throttles.size > 0)
+      this.coverage.checks('delay', event, mayBeLate || (delay !== undefined && event.mayRepeat === true));
     if (delay === undefined || startMs >= delay.untilMs || mayBeLate || event.mayRepeat === true) return;
     const isHeld = this.plan.backoffMs === undefined && delay.untilMs - delay.fromMs <= maxHeldMs;
-    if (isHeld && (delay.instance.state !== 'up' || this.isPausedInDelay(event))) return;
-    const isKnownHere = delay.instance === instance;
-    const isKnownToServer = this.isJetStream && this.plan.singleActive !== true;
-    if (isKnownHere || isKnownToServer) this.violate('delay', `${text} ${delay.untilMs - startMs} ms before it is due`);
+    const hasEnded = isHeld && (delay.instance.state !== 'up' || this.isPausedInDelay(event));
+    const isKnown = delay.instance === instance || (this.isJetStream && this.plan.singleActive !== true);
+    if (this.coverage.checks('delay', event, hasEnded || !isKnown))
+      this.violate('delay', `${text} ${delay.untilMs - startMs} ms before it is due`);
   }
 
   private checkExclusive({ instance, event }: Run): void {
     if (this.plan.timeoutMs === undefined) return;
     // STAN gives the waiting events of a lost session to other members, and does not tell their instance.
     const hasLostContact = instance.gaps.some(({ untilMs }) => untilMs >= (event.receivers.get(instance) ?? Infinity));
-    if (!this.isJetStream && hasLostContact && event.holder !== instance) return;
+    if (!this.coverage.checks('exclusive', event, !this.isJetStream && hasLostContact && event.holder !== instance))
+      return;
     for (const other of this.runs) {
       if (other.event !== event || other.instance === instance || other.instance.state === 'killed') continue;
       const gaps = other.instance.gaps.filter(({ untilMs }) => untilMs >= other.deliveredAtMs);
       // The last in-progress ack may have been sent a third of an ack wait before the gap.
       const isLong = ({ fromMs, untilMs }: Period) => untilMs - fromMs > (ackWaitMs * 2) / 3 - this.graceMs * 2;
-      if (this.isJetStream ? gaps.some(isLong) : gaps.length > 0) continue;
+      if (!this.coverage.checks('exclusive', event, this.isJetStream ? gaps.some(isLong) : gaps.length > 0)) continue;
       const forMs = Date.now() - other.startMs;
       this.violate(
         'exclusive',

@@ -71,7 +71,12 @@ export class VirtualNetwork {
     const index = host.sockets.length;
     const transmit = (arrive: () => void) => this.transmit(host, index, arrive);
     const client: Duplex = this.createEnd(() => server, transmit, host.onSent);
-    const server: Duplex = this.createEnd(() => client, transmit, host.onReceived);
+    const server: Duplex = this.createEnd(
+      () => client,
+      transmit,
+      host.onReceived,
+      (data) => host.onAddressed?.(data, index < host.silentCount || client.destroyed),
+    );
     if (host.sockets.push(client) === 1) this.dialingCount -= 1;
     transmit(() => {
       if (client.destroyed) return;
@@ -92,7 +97,12 @@ export class VirtualNetwork {
   }
 
   /** What is written within one millisecond arrives together, as one read. */
-  private createEnd(getPeer: () => Duplex, transmit: (arrive: () => void) => void, onArrival?: DataListener): Duplex {
+  private createEnd(
+    getPeer: () => Duplex,
+    transmit: (arrive: () => void) => void,
+    onArrival?: DataListener,
+    onWrite?: DataListener,
+  ): Duplex {
     let packet: { readonly atMs: number; readonly chunks: Buffer[] } | undefined;
     const send = (chunks: Buffer[]) => {
       const data = Buffer.concat(chunks);
@@ -104,6 +114,7 @@ export class VirtualNetwork {
       read: () => undefined,
       write: (chunk: Buffer, _encoding, done) => {
         this.writeCount += 1;
+        onWrite?.(chunk);
         if (packet?.atMs !== Date.now()) {
           const chunks: Buffer[] = [];
           packet = { atMs: Date.now(), chunks };
@@ -137,6 +148,8 @@ type DataListener = (data: Buffer) => void;
 interface HostListeners {
   readonly onReceived?: DataListener;
   readonly onSent?: DataListener;
+  /** Called when the broker writes to the client. */
+  readonly onAddressed?: (data: Buffer, isLost: boolean) => void;
 }
 
 interface Host extends HostListeners {
