@@ -39,7 +39,10 @@ export async function resolveQueues(context: AdminContext, query: DeadLetterQueu
   const isUnmonitored = !session.hasChannels && mayCreateChannels;
   if (queue === undefined) {
     if (service !== undefined) return isUnmonitored ? askInstances(context, service) : findQueues(context, service);
-    throw new InvalidOptionError('service', 'to be set, unless queue is', undefined, { owner: 'StanAdmin' });
+    throw new InvalidOptionError('service', 'to be set, unless queue is', undefined, {
+      owner: 'StanAdmin',
+      conflict: 'is missing, and so is "queue". Set one of them to select the dead letters',
+    });
   }
   const channel = isUnmonitored ? 'unknown' : await findChannel(await session.channels(), queue);
   if (channel !== undefined) {

@@ -76,7 +76,12 @@ function assertSizes(payloads: readonly InputPayload[], source: string, maxBytes
 }
 
 function toResultJson(subject: string, total: number, { failure, ...counts }: EmitResult): object {
-  return { subject, total, ...counts, failure: failure && { ...failure, error: toMessage(failure.error) } };
+  return {
+    subject,
+    total,
+    ...counts,
+    failure: failure === undefined ? undefined : { ...failure, error: toMessage(failure.error) },
+  };
 }
 
 function describeResult(subject: string, total: number, { stored, duplicate, failure }: EmitResult): string {

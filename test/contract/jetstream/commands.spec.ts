@@ -34,6 +34,14 @@ contract('the CLI on streams created by an operator', (t) => {
     expect(JSON.parse(out)).toMatchObject([{ data: { id: 2 } }, { data: { id: 3 } }, { data: { id: 4 } }]);
   });
 
+  it('emit stops at the first event that the stream rejects, and names its line', async () => {
+    const subject = fresh('ticket');
+    const { name, streams } = await createStream([subject], { max_msg_size: 500 });
+    const { exitCode, out } = await run('emit', subject, `1\n"${'x'.repeat(600)}"\n3`, '--json');
+    expect([exitCode, JSON.parse(out)]).toMatchObject([2, { stored: 1, failure: { line: 2, mayBeStored: false } }]);
+    expect((await streams.info(name)).state.messages).toBe(1);
+  });
+
   it('find does not report an event as handled if it is older than the subscription', async () => {
     const subject = fresh('ticket');
     await createStream([subject]);
@@ -52,6 +60,7 @@ contract('the CLI on streams created by an operator', (t) => {
     // A consumer of a work queue removes what it reads, and the server only lets it start at the beginning.
     for (const [verb, ...rest] of [['peek'], ['find', '--id', '1'], ['find', '--sequence', '1']] as const)
       expect(await run(verb, ticket, ...rest, '--timeout', '1000')).toMatchObject({ exitCode: 2, out: '' });
+    expect((await run('find', '--id', 'none')).err).toContain(`left out the stream "${name}"`);
     expect((await streams.info(name)).state.messages).toBe(3);
   });
 });

@@ -233,6 +233,7 @@ contract(
       expect((await admin.overview()).waiting.delayed).toBe(before + 3);
       for (const query of [{ where: 'id=2' }, { key: 'k2' }])
         expect((await admin.events({ subject, ...query })).delayed).toMatchObject([{ id: 'o.2' }]);
+      expect((await admin.search({ id: 'o.2' })).delayed).toContainEqual(expect.objectContaining({ subject }));
     });
 
     it.skipIf(deliversDelayed || t.name !== 'jetstream')(
