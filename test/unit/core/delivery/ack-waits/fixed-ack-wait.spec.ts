@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../../../lib/core/options/resolve-subscription.js';
 import { reserveTimeout, usesClaims } from '../../../../../lib/core/options/timeout.js';
-import { FinalFailure, PipelineHarness } from '../../../../support/pipeline-harness.js';
+import { PipelineHarness } from '../../../../support/pipeline-harness.js';
 
 const group = { queueGroup: 'orders', durableName: 'orders', ackWaitMs: 10_000 };
 const started = ({ runs }: PipelineHarness) => runs.map(({ sequence }) => sequence);
