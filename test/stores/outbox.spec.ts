@@ -453,6 +453,20 @@ describe('the outbox on Postgres', () => {
       },
     );
 
+    it('is left to the full round if a column has another type than the function returns', async () => {
+      const { schema, outbox } = await fill();
+      await postgres.pool.query(`ALTER TABLE ${schema}.outbox ALTER headers TYPE varchar`);
+      expect([await runQuick(outbox), await readIds(outbox)]).toEqual([undefined, ['1', '2', '3']]);
+    });
+
+    it('is left to the full round if the schema was renamed and migrated again', async () => {
+      const [{ schema: oldName }, schema] = [await fill(), postgres.schema()];
+      await postgres.pool.query(`ALTER SCHEMA ${oldName} RENAME TO ${schema}`);
+      await postgres.pool.query(PostgresEventStore.migrationSql({ schema, outbox: true }));
+      const outbox = await open(createStore({ schema }));
+      expect([await runQuick(outbox), await readIds(outbox)]).toEqual([undefined, ['1', '2', '3']]);
+    });
+
     it("sets the server's time limits for its own transaction only, and fails with a DatabaseError", async () => {
       const pool = openPool('-c synchronous_commit=on');
       const { schema, outbox, refs } = await fill(pool);
