@@ -135,6 +135,16 @@ const days = {
       { type: 'pause', atMs: 1_500, forMs: 1_000 },
     ],
   },
+  'the head of a lane fails during a shutdown, after the events behind it have expired': {
+    instances: 1,
+    runMs: ackWaitMs * 0.4,
+    hasLane: true,
+    episodes: [
+      { type: 'burst', atMs: 0, count: 5, keys: 1, gapMs: 0 },
+      { type: 'outage', atMs: ackWaitMs * 0.7, forMs: ackWaitMs * 0.2, runMs: ackWaitMs * 0.4 },
+      { type: 'deploy', atMs: ackWaitMs * 0.9, stopsFirst: true },
+    ],
+  },
   'the backlog of a lane outlasts the ack wait after a restart': {
     instances: 1,
     runMs: 1_000,
