@@ -60,9 +60,7 @@ export function assertKeepsVersions(store: StanEventStore | undefined, neededBy:
 }
 
 function createNoVersionsError(store: object, neededBy: string): InvalidOptionError {
+  const expected = `a StanEventStore that keeps versions, which ${neededBy} needs (a StanInboxStore has only an inbox)`;
   const conflict = `is a StanInboxStore, but ${neededBy} needs a store that keeps versions; use a StanEventStore`;
-  return new InvalidOptionError('store', 'a StanEventStore that keeps versions', store, {
-    owner: 'ServerStan',
-    conflict,
-  });
+  return new InvalidOptionError('store', expected, store, { owner: 'ServerStan', conflict });
 }
