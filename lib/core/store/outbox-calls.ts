@@ -1,15 +1,21 @@
 import { types } from 'node:util';
 
-import { setImmediate } from '../util/clock.js';
+import { setImmediate, systemClock } from '../util/clock.js';
+import type { Clock } from '../util/clock.js';
 import type { OutboxCallQueue } from './outbox-store.js';
 import { withStoreTimeout } from './store-timeout.js';
+import type { StoreTimeout } from './store-timeout.js';
 
 /**
  * Runs `work`, and then waits for the outbox calls on `tx` that it has not awaited, as an aggregate of @nestjs/cqrs 11 cannot.
  * Rejects if such a call fails. A call that fails while `work` is running does not count, since `work` may have caught its error.
  * @throws StoreTimeoutError (STAN_STORE_TIMEOUT) if a call hangs
  */
-export async function withOutboxCalls<Tx, T>(tx: Tx, work: (tx: Tx) => Promise<T>): Promise<T> {
+export async function withOutboxCalls<Tx, T>(
+  tx: Tx,
+  work: (tx: Tx) => Promise<T>,
+  clock: Clock = systemClock,
+): Promise<T> {
   const key = resolveTransaction(tx);
   if (key === undefined) return work(tx);
   const scope: Scope = { calls: new Map(), hasReturned: false };
@@ -18,7 +24,7 @@ export async function withOutboxCalls<Tx, T>(tx: Tx, work: (tx: Tx) => Promise<T
   try {
     const result = await work(tx);
     scope.hasReturned = true;
-    if (scope.calls.size > 0) await drain(scope);
+    if (scope.calls.size > 0) await withStoreTimeout((timeout) => drain(scope, timeout), { clock });
     return result;
   } finally {
     scopes.delete(scope);
@@ -57,14 +63,12 @@ export function resolveTransaction(tx: unknown): object | undefined {
   }
 }
 
-function drain({ calls }: Scope): Promise<void> {
-  return withStoreTimeout(async ({ step }) => {
-    for (const call of calls.keys()) {
-      await step(call);
-      // Lets a loop that awaits each call begin its next one.
-      if (calls.size === 0) await new Promise((resolve) => setImmediate(resolve));
-    }
-  });
+async function drain({ calls }: Scope, { step }: StoreTimeout): Promise<void> {
+  for (const call of calls.keys()) {
+    await step(call);
+    // Lets a loop that awaits each call begin its next one.
+    if (calls.size === 0) await new Promise((resolve) => setImmediate(resolve));
+  }
 }
 
 interface Scope {
