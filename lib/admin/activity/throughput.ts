@@ -15,7 +15,7 @@ export class ThroughputMonitor {
 
   async read(query: ThroughputQuery): Promise<Throughput> {
     is.assertArguments('throughput', query, { sinceMs: is.durationMs });
-    // A rate takes two replies.
+    // A rate takes two replies. The runs between an instance's last reply and its exit are never counted.
     if (Date.now() - (this.last?.atMs ?? 0) > windowMs) this.record(await this.instances.queryActivity());
     const replies = await this.instances.queryActivity();
     this.record(replies);

@@ -6,7 +6,8 @@ import { tryInspect } from '../delivery/failures/classify-failure.js';
 /**
  * Finds the class instances that a failed write has changed, such as an entity that now believes it is saved. A handler may
  * add them again from a cache. Only the items themselves and the ORM entities in them are checked: any other instance may be
- * shared, such as a tenant, and change for reasons of its own.
+ * shared, such as a tenant, and change for reasons of its own. It misses `#private` fields, an entity inside a new class
+ * instance, and an entity that is in two writes at once.
  */
 export class InstanceSnapshot {
   private readonly states = new Map<object, readonly unknown[] | undefined>();

@@ -252,7 +252,7 @@ export class FailureHandler {
 
   /**
    * A server restart resets the server's count and a process restart resets ours, so use the larger one. "Failure counts"
-   * in CONTRIBUTING.md explains the terms.
+   * in CONTRIBUTING.md explains the terms. An instance that was frozen runs its deliveries with their old count.
    */
   private countDeliveries(event: TrackedEvent): number {
     return 1 + Math.max(event.failure?.deliveries ?? 0, this.ackWaitPolicy.countEarlierFailures(event));

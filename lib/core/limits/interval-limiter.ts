@@ -8,6 +8,7 @@ import type { Clock } from '../util/clock.js';
  * The limiter of `perSecond`. Time is divided into intervals, and the server's deduplication gives each interval to one
  * instance. A run takes the length of one interval from its start, so one that starts in the middle of an interval needs
  * the next one too. An instance that loses an interval reserves the next free one, or the fastest clock would get them all.
+ * After an idle period, the second run follows after one interval, or within three if it is in another instance.
  */
 export class IntervalLimiter implements StanRateLimiter {
   private readonly idPrefix: string;

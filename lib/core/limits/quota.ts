@@ -9,7 +9,8 @@ import type { Limit, LimitUser } from './limit.js';
 
 /**
  * Hands out the points of one rate limiter to the handlers of a server, in turn. At most one request to the limiter is
- * open, so a backlog causes no burst of queries, and no handler starves another.
+ * open, so a backlog causes no burst of queries, and no handler starves another. A parked event may take a point in each
+ * instance. A transaction that is repeated after a conflict takes none, nor does a rerun for a batch.
  */
 export class Quota implements Limit {
   readonly burst = 1;

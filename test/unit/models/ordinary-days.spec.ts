@@ -226,7 +226,8 @@ for (const [situation, day] of Object.entries(days))
     expect(violations).toEqual({});
   });
 
-// The rule `idle` accepts handovers that reach only busy instances.
+// The rule `idle` accepts handovers that reach only busy instances. The server may also choose an instance that stopped
+// in the last 30 s, if it has not noticed that an earlier connection is dead. Each such delivery costs one ack wait.
 it('on JetStream, an instance that is added while long jobs wait runs some of them', async () => {
   const day = days['an instance is added while long jobs wait'];
   const { timeline } = await simulateDay(1, true, { latencyMs: 1, hasLane: false, ...day });

@@ -2,7 +2,8 @@ import type { Clock } from '../../util/clock.js';
 
 /**
  * Chooses the nak delays for the events that one key sends back. The events are redelivered one by one, at about the
- * rate that the key can use, so a larger backlog takes longer but causes no more redeliveries per second.
+ * rate that the key can use, so a larger backlog takes longer but causes no more redeliveries per second. Each instance
+ * has its own schedule, so two instances cause up to twice the redeliveries.
  */
 export class ReturnSchedule {
   private lastAtMs = -Infinity;

@@ -124,7 +124,8 @@ it.each(['request', 'reply'])('warns the sender of a %s whose JSON violates the 
 
 type Refinement = (at: Date) => Promise<boolean>;
 
-// On the JSON both refinements would reject, and zod would leave one of the rejections unhandled.
+// On the JSON both refinements would reject, and zod would leave one of the rejections unhandled. One rejection is
+// enough for that if an earlier refinement of the same value is still pending.
 describe.each<[string, (check: Refinement) => PayloadSchema]>([
   ['zod', (check) => z.object({ at: z.custom<Date>().refine(check).refine(check) })],
   [
