@@ -80,6 +80,8 @@ const minShares = {
 
 /** Rare days that are known to break one rule. Their other rules are still checked. */
 const exoticDays: Record<string, Rule> = {
+  // After a reconnect, an event is redelivered in the 200 ms between its handler's return and its manual ack.
+  'STAN 342': 'once',
   // Four instances with one slot each get each other's redeliveries twice in a row, and one is idle for 2.8 ack waits.
   'STAN 4769': 'idle',
 };
