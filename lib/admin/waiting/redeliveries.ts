@@ -37,7 +37,7 @@ export async function listRedeliveries(context: AdminContext, query: RedeliveryQ
   const isRecorded = await inParallel(reported, readConcurrency, (event) => hasRetryRecord(reports, event));
   const events = reported.filter((_event, index) => isRecorded[index] === false);
 
-  const warnings = failures.list.map(({ message }) => `a listed event may have been acked since: ${message}`);
+  const warnings = failures.list.map(({ message }) => `the list may be incomplete or outdated: ${message}`);
   for (const subscription of channels.flatMap(({ subscriptions }) => subscriptions)) {
     const [service, { subject }] = [getServiceName(subscription), subscription];
     if (isInternal(subscription) || !overlaps(pattern, subject) || !directory.matches(name, service, subject)) continue;

@@ -4,6 +4,7 @@ import { createInterface } from 'node:readline/promises';
 import { describeBrokerFailure, isBrokerFailure } from '../../admin/shared/failures.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { StanError } from '../../core/errors/base.js';
+import { connectAdvice } from '../../core/errors/connection.js';
 import { printable, printableLines } from '../../core/errors/printable.js';
 
 /** A command's access to its process; tests pass a fake. */
@@ -74,7 +75,8 @@ export function isUserFacing(error: unknown): error is Error {
 
 /** The message of an error, with flags where that of `StanAdmin` names parameters. */
 export function toMessage(error: Error): string {
-  return error instanceof AdminError ? error.commandMessage : describeBrokerFailure(error);
+  const message = error instanceof AdminError ? error.commandMessage : describeBrokerFailure(error);
+  return message.replaceAll(connectAdvice, '');
 }
 
 /** Writes one or more lines. Names and payloads come from events, so terminal escape sequences are escaped. */

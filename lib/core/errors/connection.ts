@@ -93,6 +93,9 @@ function stanAdvice(clusterId: string | undefined): string {
   return `check that it is running and that clusterId${clusterId === undefined ? '' : ` "${clusterId}"`} is correct`;
 }
 
+/** Only a program can follow this advice, so the commands omit it. */
+export const connectAdvice = '; await connect() or wait for the status "connected"';
+
 /**
  * An operation needs a connection, and there is none.
  * @publicApi
@@ -111,7 +114,7 @@ export class NotConnectedError extends StanError {
     const { mayBeStored = false, ...errorOptions } = options;
     const { cause } = errorOptions;
     const reason = cause === undefined ? '' : `: ${errorText(cause)}`;
-    super(`cannot ${action}: not connected${reason}; await connect() or wait for the status "connected"`, errorOptions);
+    super(`cannot ${action}: not connected${reason}${connectAdvice}`, errorOptions);
     this.mayBeStored = mayBeStored;
   }
 }

@@ -16,6 +16,7 @@ import {
   toInterval,
   toMilliseconds,
 } from '../../../../lib/cli/shared/program.js';
+import { NotConnectedError } from '../../../../lib/core/errors/connection.js';
 import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
 import { testIo } from '../../../support/test-io.js';
 
@@ -176,4 +177,9 @@ describe('a duration', () => {
     expect(toInterval('24d')).toBe(2_073_600_000);
     expect(() => toInterval('25d')).toThrow(/24 days/);
   });
+});
+
+it('does not advise calling connect() when a command has lost its connection', async () => {
+  const { err } = await run([], { work: () => Promise.reject(new NotConnectedError('publish')) });
+  expect(err).toBe('error: cannot publish: not connected\n');
 });
