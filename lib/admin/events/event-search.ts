@@ -41,15 +41,28 @@ export class EventSearch {
     return { searched: this.searched, unreadable: this.matcher.unreadable };
   }
 
-  /** Adds the state at each service to events of one channel. */
-  async trace(channel: ChannelInfo, events: readonly StoredMessage[]): Promise<FoundEvent[]> {
+  /**
+   * Adds the state at each service to events of one channel.
+   * @param channels - all channels, if the caller has listed them after it read `channel`
+   */
+  async trace(
+    channel: ChannelInfo,
+    events: readonly StoredMessage[],
+    channels?: readonly ChannelInfo[],
+  ): Promise<FoundEvent[]> {
     const { context, query, failures, deadline } = this;
     if (events.length === 0) return [];
-    const tracer = new EventTracer(context, this.indexes, { channel, failures, deadline, queue: query.queue });
+    const tracer = new EventTracer(context, this.indexes, {
+      channel,
+      channels,
+      failures,
+      deadline,
+      queue: query.queue,
+    });
     const services = [...new Set(channel.subscriptions.map(getServiceName))];
     const [traced, directory, records] = await Promise.all([
       tracer.trace(events),
-      context.directory.read(),
+      context.directory.read({ channels }),
       failures.readStores(context.stores, (store) =>
         readRecords(store, events, { services, view: context.view, entity: query.entity }),
       ),

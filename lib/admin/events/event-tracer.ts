@@ -33,7 +33,7 @@ export interface TraceSetup {
   /** The only dead-letter subject to check. */
   readonly queue?: string | undefined;
   /** All channels, if the caller has already listed them. */
-  readonly channels?: readonly ChannelInfo[];
+  readonly channels?: readonly ChannelInfo[] | undefined;
   readonly failures: Failures;
   readonly deadline: Deadline;
 }

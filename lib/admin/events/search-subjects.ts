@@ -1,4 +1,5 @@
 import { listed } from '../../core/errors/describe.js';
+import type { ChannelSource } from '../../core/reports/channel-info.js';
 import { formatCount, formatDuration } from '../../core/util/format.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { EventSearchQuery, EventSearchResult, FoundEvent } from '../api/events.js';
@@ -6,8 +7,9 @@ import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import * as is from '../shared/arguments.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
+import { Failures } from '../shared/failures.js';
 import { formatTime } from '../shared/format.js';
-import { ignoreUnavailable, requireChannel } from '../shared/session.js';
+import { ignoreUnavailable, readChannels, requireChannel } from '../shared/session.js';
 import { assertQuery, EventSearch } from './event-search.js';
 import { listAppSubjects } from './list-app-subjects.js';
 
@@ -65,16 +67,8 @@ export async function searchSubjects(
   if (skipped.length > 0) warnings.push(describeSkipped(skipped, timeMs));
   if (matchCount > limit) warnings.push(`showing only the newest ${formatCount(limit, 'match', 'matches')}`);
 
-  const traces = new Map<StoredMessage | undefined, FoundEvent>();
-  await inParallel([...new Set(matches.map(({ subject }) => subject))], concurrency, (subject) =>
-    failures.attempt('broker', `the subject "${subject}"`, async () => {
-      const events = matches.filter((event) => event.subject === subject);
-      const found = await search.trace(await requireChannel(channels, subject, failures.onUnavailable), events);
-      for (const [index, trace] of found.entries()) traces.set(events[index], trace);
-    }),
-  );
   return {
-    items: matches.flatMap((event) => traces.get(event) ?? []),
+    items: await traceMatches(search, channels, matches),
     outbox: unpublished.flatMap(({ outbox }) => outbox),
     delayed: unpublished.flatMap(({ delayed }) => delayed),
     subjects: subjects.sort(),
@@ -82,6 +76,36 @@ export async function searchSubjects(
     unavailable: failures.list,
     warnings: [...new Set(warnings)],
   };
+}
+
+/** Lists the channels once for all subjects, because a listing takes a request per stream. */
+async function traceMatches(
+  search: EventSearch,
+  source: ChannelSource,
+  matches: readonly StoredMessage[],
+): Promise<FoundEvent[]> {
+  if (matches.length === 0) return [];
+  const { failures } = search;
+  const matched = await inParallel([...new Set(matches.map(({ subject }) => subject))], concurrency, (subject) =>
+    failures.attempt('broker', `the subject "${subject}"`, () =>
+      requireChannel(source, subject, failures.onUnavailable),
+    ),
+  );
+  // If the list is incomplete, each trace reads its own, and reports what is missing.
+  const listing = new Failures();
+  const all = await listing.attempt('broker', 'the channels', () => readChannels(source, listing.onUnavailable));
+  const traces = new Map<StoredMessage | undefined, FoundEvent>();
+  await inParallel(
+    matched.filter((channel) => channel !== undefined),
+    concurrency,
+    (channel) =>
+      failures.attempt('broker', `the subject "${channel.subject}"`, async () => {
+        const events = matches.filter(({ subject }) => subject === channel.subject);
+        const found = await search.trace(channel, events, listing.list.length === 0 ? all : undefined);
+        for (const [index, trace] of found.entries()) traces.set(events[index], trace);
+      }),
+  );
+  return matches.flatMap((event) => traces.get(event) ?? []);
 }
 
 function byTime(one: StoredMessage, other: StoredMessage): number {
