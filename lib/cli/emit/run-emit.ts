@@ -1,6 +1,7 @@
 import type { Driver } from '../../core/driver/driver.js';
 import { encodeHeaders, toHeaders } from '../../core/payload/headers.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
+import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { interruptedBy, InterruptedError, printMessage, toMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
@@ -47,10 +48,11 @@ export function runEmit(argv: readonly string[], io: CliIo): Promise<number> {
     return withChannels(options, io, async (_channels, connect) => {
       const { driver } = await connect();
       assertSizes(payloads, source, driver.maxDataBytes(subject, headerText.length));
+      const wasUnknown = await isUnknownSubject(driver, subject);
       const result = await publishPayloads(driver, { subject, headerText, payloads, timeoutMs }, io);
       if (options.json === true) printJson(io, toResultJson(subject, payloads.length, result));
       else printMessage(io.stdout, describeResult(subject, payloads.length, result));
-      if (result.failure === undefined) return warnIfUnread(driver, subject, io);
+      if (result.failure === undefined) return warnIfUnread(driver, subject, wasUnknown, io);
       const { error } = result.failure;
       printMessage(io.stderr, `error: ${toMessage(error)}`);
       return error instanceof InterruptedError ? interruptedBy(error.signal) : exitCodes.failed;
@@ -96,9 +98,25 @@ function describeResult(subject: string, total: number, { stored, duplicate, fai
   ].join(' ');
 }
 
-/** A misspelled subject is stored like any other. A user who may only publish cannot check that, nor can a STAN client. */
-async function warnIfUnread({ channels }: Driver, subject: string, io: CliIo): Promise<void> {
+/** False if it cannot be checked: on STAN, or for a user who may only publish. */
+async function isUnknownSubject({ channels }: Driver, subject: string): Promise<boolean> {
+  if (channels === undefined) return false;
+  return channels.channel(subject).then(
+    (channel) => channel === undefined,
+    () => false,
+  );
+}
+
+/** A misspelled subject is stored like any other, and a new stream can conflict with one that the service declares. */
+async function warnIfUnread({ channels }: Driver, subject: string, wasUnknown: boolean, io: CliIo): Promise<void> {
   const channel = await channels?.channel(subject).catch(() => undefined);
-  if (channel?.subscriptions.length === 0)
-    printMessage(io.stderr, `warning: no service subscribes to "${subject}" yet`);
+  if (channel?.subscriptions.length !== 0) return;
+  printMessage(io.stderr, `warning: no service subscribes to "${subject}" yet`);
+  if (wasUnknown && channel.stream === toStreamName(subject))
+    printMessage(
+      io.stderr,
+      `warning: created the stream "${channel.stream}" with default settings. If your service declares or configures ` +
+        `its streams, delete this stream and its events with "nats stream rm ${channel.stream}", start the service, ` +
+        'and emit again',
+    );
 }

@@ -1,7 +1,8 @@
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { durableQueue } from 'nestjs-stan';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { JetStreamChannels } from '../../../lib/drivers/jetstream/jetstream-channels.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -32,6 +33,24 @@ contract('the CLI on streams created by an operator', (t) => {
     await publish(ticket, [4]);
     const { out } = await run('peek', ticket, '--last', '3', '--json');
     expect(JSON.parse(out)).toMatchObject([{ data: { id: 2 } }, { data: { id: 3 } }, { data: { id: 4 } }]);
+  });
+
+  it('emit warns of default settings only if it has created the stream', async () => {
+    const [subject, prefix] = [fresh('ticket'), fresh('order')];
+    await createStream([`${prefix}.>`]);
+    expect((await run('emit', subject, '1')).err).toContain('nats stream rm');
+    for (const covered of [subject, `${prefix}.placed`])
+      expect((await run('emit', covered, '1')).err).toBe(`warning: no service subscribes to "${covered}" yet\n`);
+  });
+
+  it('find lists the channels once, however many subjects have a match', async () => {
+    const subjects = [fresh('ticket'), fresh('order'), fresh('payment')];
+    for (const subject of subjects) await publish(subject, [1]);
+    const listing = vi.spyOn(JetStreamChannels.prototype, 'channels');
+    onTestFinished(() => listing.mockRestore());
+    const { out } = await run('find', ...subjects, '--id', '1', '--json');
+    expect(JSON.parse(out)).toMatchObject(subjects.map((subject) => ({ subject })));
+    expect(listing).toHaveBeenCalledOnce();
   });
 
   it('emit stops at the first event that the stream rejects, and names its line', async () => {
