@@ -4,12 +4,17 @@
  */
 export function describeInvalidFields(errors: unknown): string {
   if (!isRecord(errors)) return '';
-  // Zod's flattened errors have their fields one level down.
-  const byField = isRecord(errors['fieldErrors']) ? errors['fieldErrors'] : errors;
+  // A ZodError, and Zod's flattened and treeified errors, have their issues one level down.
+  const issues =
+    [
+      errors['name'] === 'ZodError' && errors['issues'],
+      errors['fieldErrors'],
+      'errors' in errors && errors['properties'],
+    ].find(isRecord) ?? errors;
   const lines =
-    Array.isArray(errors) || isSingleIssue(errors)
-      ? listIssues(errors, [])
-      : Object.entries(byField).flatMap(([field, issues]) => listIssues(issues, [field]));
+    Array.isArray(issues) || isSingleIssue(issues)
+      ? listIssues(issues, [])
+      : Object.entries(issues).flatMap(([field, issue]) => listIssues(issue, [field]));
   const shown = lines.slice(0, maxIssues).map((line) => line.slice(0, maxIssueLength));
   if (lines.length > maxIssues) shown.push(`and ${lines.length - maxIssues} more`);
   return shown.join('; ');
@@ -35,11 +40,11 @@ function listIssues(issue: unknown, parent: readonly string[], depth = 0): strin
 }
 
 /** In Standard Schema, a segment of a path may be an object with a `key`. */
-function getPath({ path, property, field }: Fields): string[] {
-  return [path ?? property ?? field]
+function getPath({ path, property, field, instancePath }: Fields): string[] {
+  return [path ?? property ?? field ?? instancePath]
     .flat()
     .map((segment: unknown) => (isRecord(segment) ? segment['key'] : segment))
-    .filter((key) => typeof key === 'string' || typeof key === 'number')
+    .filter((key) => (typeof key === 'string' && key !== '') || typeof key === 'number')
     .map(String);
 }
 

@@ -14,6 +14,9 @@ describe('the text of an exception with { message, errors }', () => {
   it.each([
     ["Zod's issues", error.issues, 'seats.1: not a number'],
     ["Zod's flattened errors", z.flattenError(error), 'seats: not a number'],
+    ['a ZodError', error, 'seats.1: not a number'],
+    ["Zod's treeified errors", z.treeifyError(error), 'seats'],
+    ["Ajv's errors", [{ instancePath: '/to/zip', message: 'short', data: 'secret' }], '/to/zip: short'],
     ['Standard Schema issues', [{ path: [{ key: 'zip', value: 'secret' }], message: 'short' }], 'zip: short'],
     [
       "class-validator's errors",
