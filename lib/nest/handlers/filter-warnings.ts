@@ -1,4 +1,6 @@
-import { errorText } from '../../core/errors/describe.js';
+import { RpcException } from '@nestjs/microservices';
+
+import { errorText, isError } from '../../core/errors/describe.js';
 import { formatCount } from '../../core/util/format.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { StanContext } from '../stan-context.js';
@@ -27,6 +29,8 @@ export class FilterWarnings {
 
   onFailure(context: StanContext, error: unknown): void {
     if (context.filtered?.hasFilterFailed !== true) return;
+    // The filter has converted the error on purpose, for example to a RetryLaterException.
+    if (isError(error) && error instanceof RpcException) return;
     const message = errorText(context.filtered.error);
     // The failure is logged anyway, so a filter that only wraps the error hides nothing.
     if (!errorText(error).includes(message))

@@ -1,4 +1,5 @@
 import { UseFilters } from '@nestjs/common';
+import { RpcException } from '@nestjs/microservices';
 import { EMPTY, throwError } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 import { listenerFor, upTo } from '../../../support/contract.js';
@@ -44,6 +45,7 @@ describe("a handler's error behind an exception filter", () => {
     ['returns nothing synchronously', () => undefined],
     ['rethrows it', (error) => Promise.reject(error)],
     ['wraps its message', (error) => Promise.reject(new Error(`no order: ${error.message}`))],
+    ['converts it to an RpcException', () => Promise.reject(new RpcException('no order'))],
     ['converts it with throwError()', () => throwError(() => 'no order')],
   ])('causes no warning if the filter %s', async (_name, filter) => {
     expect(await failBehind(filter)).toEqual({ outcomes: ['failed'], warnings: [] });
