@@ -198,9 +198,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   private listOtherServers(): ServerStan[] {
     const servers = this.serverLifecycle.registration.diagnostics.app?.listServers() ?? [];
     // Not `server !== this`: either may be a Proxy of the other.
-    return servers
-      .filter((server) => server instanceof ServerStan)
-      .filter(({ serverState }) => serverState !== this.serverState);
+    return servers.filter(isRealServer).filter(({ serverState }) => serverState !== this.serverState);
   }
 
   private getProcessingHooks(): ProcessingHooks | undefined {
@@ -211,4 +209,9 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
     const { transportId, serverEvents } = this;
     return { transportId, start, end, onFailure: (what, error) => serverEvents.log.failed(what, error) };
   }
+}
+
+/** False for a test's mock, which may inherit from the class although its constructor has not run. */
+export function isRealServer(server: unknown): server is ServerStan {
+  return server instanceof ServerStan && server.serverLifecycle instanceof ServerLifecycle;
 }

@@ -14,7 +14,7 @@ import { ServiceDiagnostics } from './module/service-diagnostics.js';
 import { namedServiceToken } from './module/named-service.js';
 import { createForeignModuleError } from './module/package-copies.js';
 import { testEnvironment } from './module/test-environment.js';
-import { listenOnce } from './patches/transport-starts.js';
+import { startTransports } from './patches/transport-starts.js';
 import { HttpConnections } from './shutdown/http-connections.js';
 
 /**
@@ -130,7 +130,7 @@ async function start(app: INestApplication, service: ServiceDiagnostics, options
     else await app.listen(port, hostname);
   }
   try {
-    await Promise.all(app.getMicroservices().map(listenOnce));
+    await startTransports(app);
   } catch (error) {
     throw withMissingVariables(error, missing);
   }

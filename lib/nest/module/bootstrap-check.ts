@@ -3,6 +3,7 @@ import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { describeProblem } from '../../core/reports/problems.js';
 import type { Problem } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
+import type { ClockTimer } from '../../core/util/clock.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import { listDecoratedHandlers } from '../diagnostics/ignored-methods.js';
 import type { DecoratedHandler } from '../diagnostics/ignored-methods.js';
@@ -10,7 +11,8 @@ import type { SafeLogger } from '../log/log.js';
 import { getDeclarations, patternText } from '../metadata/handler-metadata.js';
 import { observeTransportStarts } from '../patches/transport-starts.js';
 import type { TransportServer } from '../patches/transport-starts.js';
-import { ServerStan } from '../server-stan.js';
+import { isRealServer } from '../server-stan.js';
+import type { ServerStan } from '../server-stan.js';
 import type { ServerRegistration } from '../server/server-registration.js';
 
 /**
@@ -22,6 +24,7 @@ export class BootstrapCheck {
   /** Includes servers that are still connecting or have failed, since they report that themselves. */
   private readonly started = new Set<TransportServer>();
   private readonly warnings = new WarningFilter();
+  private readonly timers: ClockTimer[] = [];
   private usesStartService = false;
   private isCancelled = false;
 
@@ -35,7 +38,7 @@ export class BootstrapCheck {
     http?.listen$.subscribe(() => this.schedule({ setsHealth: true }));
     observeTransportStarts(modules, {
       onStarting: (transport, isRepeated) => {
-        this.started.add(transport);
+        this.addStarted(transport);
         if (isRepeated && this.usesStartService) this.logOnce('warn', repeatedStart);
       },
       onListening: () => this.schedule({ setsHealth: false }),
@@ -45,34 +48,46 @@ export class BootstrapCheck {
   /** The server counts as started from now on, however long the app's lifecycle hooks take. */
   onStartService(): void {
     this.usesStartService = true;
-    this.started.add(this.server);
+    this.addStarted(this.server);
   }
 
   cancel(): void {
     this.isCancelled = true;
+    startedApps.delete(this);
+    for (const timer of this.timers) timer.cancel();
+  }
+
+  private addStarted(server: TransportServer): void {
+    this.started.add(server);
+    if (!this.isCancelled) startedApps.add(this);
   }
 
   private schedule({ setsHealth }: { readonly setsHealth: boolean }): void {
-    const check = (): void => {
-      if (this.isCancelled || this.registration.options.publishOnly) return;
+    if (this.isCancelled || this.registration.options.publishOnly) return;
+    const timer = systemClock.startTimer(graceMs, () => {
       const handlers = listDecoratedHandlers(this.modules);
       const replacement = this.findReplacement();
       this.logUnsubscribed(handlers);
       if (replacement !== undefined) this.logMissingDefaults(replacement);
       if (setsHealth) this.setHealth(handlers, replacement !== undefined);
-    };
-    systemClock.startTimer(graceMs, check).unref();
+    });
+    timer.unref();
+    this.timers.push(timer);
   }
 
   private logUnsubscribed(handlers: readonly DecoratedHandler[]): void {
-    const running = new Set([...this.started].map(({ transportId }) => transportId));
+    const { service } = this.registration.options;
+    const apps = [...startedApps].filter(({ registration }) => registration.options.service === service);
+    const running = new Set(apps.flatMap(({ started }) => [...started]).map(({ transportId }) => transportId));
     const own = handlers.filter((handler) =>
       this.needsServer(handler)
         ? !running.has(this.server.transportId)
         : handler.transport === undefined && running.size === 0,
     );
-    // A handler that names no transport may be meant for another process with the same modules.
-    const level = own.some((handler) => this.needsServer(handler)) ? 'error' : 'warn';
+    // A handler that names no transport may be meant for another process with the same modules, and a connected server
+    // may be started after a warm-up.
+    const level =
+      own.some((handler) => this.needsServer(handler)) && !this.registration.isAttached() ? 'error' : 'warn';
     if (own.length > 0) this.logOnce(level, describeProblem(toProblem(own, this.describeStart())));
 
     for (const handler of handlers) {
@@ -112,7 +127,7 @@ export class BootstrapCheck {
   /** A server that the app has created and started in place of the module's. */
   private findReplacement(): ServerRegistration | undefined {
     if (this.usesStartService || this.registration.isAttached()) return undefined;
-    const servers = [...this.started].filter((server) => server instanceof ServerStan);
+    const servers = [...this.started].filter(isRealServer);
     return servers.find(({ transportId }) => transportId === this.server.transportId)?.serverLifecycle.registration;
   }
 
@@ -123,7 +138,8 @@ export class BootstrapCheck {
   }
 
   private describeStart(): string {
-    if (this.registration.isAttached()) return 'call app.startAllMicroservices() after app.listen()';
+    if (this.registration.isAttached())
+      return 'call app.startAllMicroservices() after app.listen(), unless the app calls it later';
     const adapter: unknown = this.http?.httpAdapter;
     return adapter === undefined || adapter === null
       ? 'use NestFactory.create(), add the other transport with app.connectMicroservice(), and call startService(app)'
@@ -134,6 +150,9 @@ export class BootstrapCheck {
     if (this.warnings.allows(text)) this.log[level](text);
   }
 }
+
+/** A main.ts may create two apps from one module, one for HTTP and one for a transport. Either can run a handler. */
+const startedApps = new Set<BootstrapCheck>();
 
 /** How long a listening app has to start its other transports. */
 const graceMs = 1_000;

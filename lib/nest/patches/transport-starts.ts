@@ -1,4 +1,4 @@
-import type { INestMicroservice } from '@nestjs/common';
+import type { INestApplication } from '@nestjs/common';
 
 import { patchMethod } from './patch-method.js';
 
@@ -14,15 +14,16 @@ export function patchTransportStarts(prototype: object): void {
     (listen) =>
       async function (...args) {
         const observers = observersByApp.get(this.container?.getModules?.() ?? this) ?? [];
-        for (const observer of observers) observer.onStarting(this.serverInstance ?? {}, starts.has(this));
+        const key = getKey(this);
+        for (const observer of observers) observer.onStarting(this.serverInstance ?? {}, starts.has(key));
         const starting = listen.apply(this, args);
-        if (!starts.has(this)) starts.set(this, starting);
+        if (!starts.has(key)) starts.set(key, starting);
         try {
           const result = await starting;
           for (const observer of observers) observer.onListening();
           return result;
         } catch (error) {
-          if (starts.get(this) === starting) starts.delete(this);
+          if (starts.get(key) === starting) starts.delete(key);
           throw error;
         }
       },
@@ -32,15 +33,28 @@ export function patchTransportStarts(prototype: object): void {
     'close',
     (close) =>
       function (...args) {
-        starts.delete(this);
+        starts.delete(getKey(this));
         return close.apply(this, args);
       },
   );
 }
 
-/** Starts a microservice, unless it is starting or running. */
-export async function listenOnce(microservice: INestMicroservice): Promise<void> {
-  await (starts.get(microservice) ?? microservice.listen());
+/** Starts the microservices of an app, except those that are starting or running. */
+export async function startTransports(app: INestApplication): Promise<void> {
+  const microservices = app.getMicroservices();
+  const running = microservices.map((microservice) => starts.get(getKey(microservice)));
+  // Nest's own method is preferred, since a test may have stubbed it.
+  if (running.every((start) => start === undefined)) await app.startAllMicroservices();
+  else await Promise.all(microservices.map((microservice, index) => running[index] ?? microservice.listen()));
+}
+
+/** An app may close a `ServerStan` without closing its microservice, and then start it again. */
+export function recordClose(serverLifecycle: object): void {
+  starts.delete(serverLifecycle);
+}
+
+function getKey(microservice: object): object {
+  return (microservice as Microservice).serverInstance?.serverLifecycle ?? microservice;
 }
 
 /** @param modules - the app's ModulesContainer, which its microservices share */
@@ -51,6 +65,8 @@ export function observeTransportStarts(modules: object, observer: StartObserver)
 /** A server of any transport. */
 export interface TransportServer {
   readonly transportId?: unknown;
+  /** Only a `ServerStan` has it. */
+  readonly serverLifecycle?: object;
 }
 
 interface StartObserver {

@@ -19,6 +19,7 @@ import { HandlerRunner } from '../handlers/run-handler.js';
 import type { ServerEvents } from '../listeners/server-events.js';
 import { patchNest, serverHooksKey } from '../patches/registration.js';
 import type { ServerHooks } from '../patches/registration.js';
+import { recordClose } from '../patches/transport-starts.js';
 import { splitHandlers } from '../requests/request-handlers.js';
 import type { RequestHandler } from '../requests/request-handlers.js';
 import { RequestServer } from '../requests/request-server.js';
@@ -89,6 +90,7 @@ export class ServerLifecycle {
   close(): Promise<void> {
     if (this.appShutdown.takeDeferredClose() && this.opened !== undefined) return this.drain();
     this.registration.unlock();
+    recordClose(this);
     getMetricsHooks(this.options.telemetry)?.stateSources.delete(this.state);
     return this.closeOnce();
   }

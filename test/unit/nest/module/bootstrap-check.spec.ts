@@ -49,6 +49,11 @@ const steps = {
   listen: ({ app }) => app.listen(0, '127.0.0.1'),
   startAll: ({ app }) => app.startAllMicroservices(),
   startService: ({ app }) => startService(app, 0, '127.0.0.1'),
+  'server.close': ({ app }) => app.get(ServerStan).close(),
+  'second app(TCP)': async (main) => {
+    const app = await startMicroservice(main, tcp);
+    cleanUpAfterTest(() => app.close());
+  },
   close: ({ app }) => app.close(),
 };
 
@@ -57,6 +62,9 @@ const rows = [
   ['create, connect(TCP), startService', {}, allOnce],
   ['create, connect(TCP), startAll, startService', {}, allOnce],
   ['create, connect(module), startAll, startService', {}, allOnce],
+  ['create, connect(module), startAll, server.close, startService', {}, allOnce],
+  ['create, startService, server.close, startAll', {}, allOnce],
+  ['create, startService, second app(TCP)', {}, allOnce],
   ['create, listen', {}, [useStart, useStart, useStart, useStart, useStart, quiet]],
   // TCP has taken the event handlers that name no transport.
   ['create, connect(TCP), startAll, listen', {}, [useStart, quiet, quiet, useStart, useStart, quiet]],
@@ -93,6 +101,16 @@ describe('an app with forRoot()', () => {
     const toCell = (name) => ({ runs: runs[name], logged: warnings.filter((text) => text.includes(`Orders.${name}`)) });
     expect(Object.fromEntries(names.map((name) => [name, toCell(name)]))).toEqual(expected);
     expect(warnings.filter((text) => !text.includes('Orders.'))).toEqual([]);
+  });
+
+  it('leaves no timer behind when it is closed right after the start', async () => {
+    const { timerCount } = await startApp('create, startService, close', columns);
+    expect(timerCount).toBe(0);
+  });
+
+  it('logs only a warning while a connected server has not been started', async () => {
+    const { logger } = await startApp('create, connect(module), listen', columns);
+    expect(logger.lines.filter(({ text }) => text.includes('will get no events'))).toMatchObject([{ level: 'warn' }]);
   });
 
   it('names the transport id of a handler whose cluster is not connected', async () => {
@@ -134,9 +152,9 @@ async function startApp(main: string, decorators, options = {}) {
   const app = await steps[first](parts);
   cleanUpAfterTest(() => app.close());
   for (const step of rest) await steps[step]({ ...parts, app });
-  skipGracePeriod();
+  const timerCount = skipGracePeriod();
   const warnings = logger.lines.filter(({ level }) => level === 'warn' || level === 'error').map(({ text }) => text);
-  return { app, broker, runs, warnings };
+  return { app, broker, runs, warnings, logger, timerCount };
 }
 
 async function startMicroservice({ module, settings }, transport) {
@@ -170,5 +188,6 @@ function holdGraceTimers() {
   return () => {
     spy.mockRestore();
     for (const callback of held) callback();
+    return held.size;
   };
 }

@@ -1,6 +1,6 @@
-import { NestFactory } from '@nestjs/core';
+import { NestApplication, NestFactory } from '@nestjs/core';
 import { Server } from '@nestjs/microservices';
-import { StanModule, startService } from 'nestjs-stan';
+import { ServerStan, StanModule, startService } from 'nestjs-stan';
 import { describe, expect, it, vi } from 'vitest';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
@@ -69,6 +69,23 @@ describe('startService() beside other transports', () => {
     await startService(app);
     expect(healthy).toHaveBeenCalledOnce();
     expect(failing).toHaveBeenCalledTimes(2);
+  });
+
+  it('starts no transport if a test has stubbed startAllMicroservices()', async () => {
+    const { app, connect } = await createApp();
+    const listen = connect();
+    const stub = vi.spyOn(NestApplication.prototype, 'startAllMicroservices').mockResolvedValue(app);
+    cleanUpAfterTest(() => stub.mockRestore());
+    await startService(app);
+    expect(listen).not.toHaveBeenCalled();
+  });
+
+  it('starts a mock that inherits from ServerStan', async () => {
+    const { app } = await createApp();
+    const { listen, close } = new OtherTransport();
+    app.connectMicroservice({ strategy: Object.assign(Object.create(ServerStan.prototype), { listen, close }) });
+    await startService(app);
+    expect(listen).toHaveBeenCalledOnce();
   });
 
   it('starts a transport again that the app has closed', async () => {
