@@ -49,7 +49,7 @@ import { traceUrlRule } from './shared/trace-url.js';
 import { Delayed } from './waiting/delayed.js';
 import { Outbox } from './waiting/outbox.js';
 import { Parked } from './waiting/parked.js';
-import { listRedeliveries } from './waiting/redeliveries.js';
+import { listRedeliveries } from './doctor/redeliveries.js';
 import { Retries } from './waiting/retries.js';
 
 /**

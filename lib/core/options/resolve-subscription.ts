@@ -160,7 +160,7 @@ export function assertConsistent(options: ResolvedSubscriptionOptions, { owner }
   assertSingleActiveOptions(options, owner);
   if (onUndecodable === 'deadLetter' && deadLetter === undefined) {
     const conflict =
-      'is "deadLetter", but there is no dead-letter subject; ' + 'set deadLetter: { subject }, or use "leave" or "ack"';
+      'is "deadLetter", but there is no dead-letter subject; set deadLetter: { subject }, or use "leave" or "ack"';
     throw new InvalidOptionError('onUndecodable', '"leave" or "ack"', onUndecodable, { owner, conflict });
   }
 }
@@ -233,7 +233,7 @@ export function assertSubscribable(intended: IntendedSubscription): void {
   const { queueGroup, durableName, deadLetter, singleActive } = subscription;
   if (durableName !== undefined && queueGroup === undefined && connection.clientIdIsGenerated) {
     const conflict =
-      `is generated at each start, so the durable "${durableName}" would not be found after a restart; ` +
+      `is generated at each start, so durableName "${durableName}" would not be found after a restart; ` +
       'set a fixed clientId, or add a queueGroup';
     throw new InvalidOptionError('clientId', 'a fixed id', connection.clientId, { owner: where, conflict });
   }

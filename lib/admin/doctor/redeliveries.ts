@@ -12,10 +12,10 @@ import {
   isEventAcked,
   isSubscriptionFor,
   readRetryCounts,
-} from '../doctor/reported-events.js';
-import type { FailureReports } from '../doctor/reported-events.js';
-import { findHandler, toKey } from '../doctor/snapshot.js';
-import { toFailingEventInfo } from '../doctor/subscriptions.js';
+} from './reported-events.js';
+import type { FailureReports } from './reported-events.js';
+import { findHandler, toKey } from './snapshot.js';
+import { toFailingEventInfo } from './subscriptions.js';
 import * as is from '../shared/arguments.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
