@@ -186,7 +186,8 @@ export class DeliveryPipeline {
    * stopping: a running handler must ack the newest arrival, and a handled event is acked again.
    */
   accept(message: DriverMessage): void {
-    if (this.setup.claims?.intercept(message) === true) this.skip(message, 'running');
+    const isClaimed = this.setup.claims?.intercept(message, (arrivedAtMs) => this.takeOver(message, arrivedAtMs));
+    if (isClaimed === true) this.skip(message, 'running');
     else this.admit(message);
   }
 
@@ -246,6 +247,7 @@ export class DeliveryPipeline {
   /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
   close(): void {
     this.extendable?.close();
+    this.setup.claims?.releaseAll();
   }
 
   /** Resolves when no handler runs. */
@@ -310,6 +312,16 @@ export class DeliveryPipeline {
       this.scheduler.enter(event, delayMs);
       this.extendable?.startExtending(event);
     }
+  }
+
+  /** Runs a skipped redelivery whose claim was released. */
+  private takeOver(message: DriverMessage, arrivedAtMs: number): void {
+    if (!this.scheduler.isOpen() || this.duplicates.isHandled(message)) return;
+    this.duplicates.arrived(message, false);
+    const known = this.table.find(message);
+    if (known?.isHere === true) known.renew(message, arrivedAtMs);
+    // The delay sends it through the queue, which checks the rest of its ack wait and claims it.
+    else this.scheduler.enter(this.table.admit(message, delivered, arrivedAtMs), 1);
   }
 
   /** How long the redelivery of a failed event must wait here; undefined if it is skipped. */

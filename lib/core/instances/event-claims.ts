@@ -45,20 +45,27 @@ export class EventClaims {
   }
 
   /** Ends this member's claim, if it has one. */
-  end(message: DriverMessage, outcome: 'acked' | 'failed'): void {
+  end(message: DriverMessage, outcome: ClaimOutcome): void {
     if (this.own.size > 0 && this.own.delete(toKey(message))) this.send(outcome, { key: toKey(message) });
+  }
+
+  /** Call it before the session closes, since a handler that ignores its signal never ends its claim. */
+  releaseAll(): void {
+    for (const key of this.own.keys()) this.send('released', { key });
+    this.own.clear();
   }
 
   /**
    * Returns true if another member has claimed the event. The message is then acked here as soon as that member has acked:
    * the server reopens a full window only for the member that sends the ack. Source: nats-streaming-server 0.25.6
    * server/server.go (processAck).
+   * @param takeOver - called if that member shuts down without finishing the event
    */
-  intercept(message: DriverMessage): boolean {
+  intercept(message: DriverMessage, takeOver: (arrivedAtMs: number) => void): boolean {
     const claim = message.redelivered ? this.others.get(toKey(message)) : undefined;
     if (claim === undefined || !this.isActive(claim)) return false;
     if (claim.isAcked === true) message.ack();
-    else claim.skipped = message;
+    else claim.skipped = { message, arrivedAtMs: this.clock.nowMs(), takeOver };
     return true;
   }
 
@@ -75,6 +82,7 @@ export class EventClaims {
     if (typeof key !== 'string' || key.length > maxKeyLength) return;
     if (type === 'claim') this.onClaim(key, fields);
     else if (type === 'acked') this.onAcked(key);
+    else if (type === 'released') this.onReleased(key);
     else if (type === 'failed') this.others.delete(key);
   }
 
@@ -88,10 +96,17 @@ export class EventClaims {
 
   private onAcked(key: string): void {
     const claim = this.others.get(key);
-    claim?.skipped?.ack();
+    claim?.skipped?.message.ack();
     // The redelivery may already be on its way.
     if (claim !== undefined && claim.skipped === undefined && this.isActive(claim)) claim.isAcked = true;
     else this.others.delete(key);
+  }
+
+  /** The server does not resend a skipped event when its claimant leaves, since it is already pending for this member. */
+  private onReleased(key: string): void {
+    const skipped = this.others.get(key)?.skipped;
+    this.others.delete(key);
+    skipped?.takeOver(skipped.arrivedAtMs);
   }
 
   private repeatClaims(): void {
@@ -105,7 +120,7 @@ export class EventClaims {
     this.send('claim', { key, startsInMs: Math.floor(fromMs - nowMs), endsInMs: Math.ceil(untilMs - nowMs) });
   }
 
-  private send(type: 'join' | 'claim' | 'acked' | 'failed', fields?: Fields): void {
+  private send(type: 'join' | 'claim' | ClaimOutcome, fields?: Fields): void {
     this.publish(Buffer.from(JSON.stringify({ type, sender: this.id, ...fields })));
   }
 
@@ -120,6 +135,9 @@ export class EventClaims {
   }
 }
 
+/** A failed event waits for its next redelivery. An event that a shutdown has released may run at once. */
+export type ClaimOutcome = 'acked' | 'failed' | 'released';
+
 interface Period {
   readonly fromMs: number;
   readonly untilMs: number;
@@ -127,7 +145,7 @@ interface Period {
 
 interface Claim extends Period {
   /** The redelivery that this member has received. */
-  skipped?: DriverMessage;
+  skipped?: { readonly message: DriverMessage; readonly arrivedAtMs: number; takeOver(arrivedAtMs: number): void };
   isAcked?: true;
 }
 

@@ -1,3 +1,4 @@
+import type { ClaimOutcome } from '../../instances/event-claims.js';
 import { AckWaitPolicy } from './ack-wait-policy.js';
 import type { Redelivery } from './ack-wait-policy.js';
 import type { TrackedEvent } from '../tracked-event.js';
@@ -28,7 +29,7 @@ export class FixedAckWait extends AckWaitPolicy {
 
   /** The server redelivers the event when the subscription closes. */
   leaveInterrupted(event: TrackedEvent): void {
-    this.endClaim(event, 'failed');
+    this.endClaim(event, 'released');
   }
 
   override getTimeForRetryMs(event: TrackedEvent): number {
@@ -53,7 +54,7 @@ export class FixedAckWait extends AckWaitPolicy {
     (source.claims ?? claims).claim(pending.message, { fromMs, untilMs });
   }
 
-  endClaim({ pending, source }: TrackedEvent, outcome: 'acked' | 'failed'): void {
+  endClaim({ pending, source }: TrackedEvent, outcome: ClaimOutcome): void {
     if (pending !== undefined) (source.claims ?? this.setup.claims)?.end(pending.message, outcome);
   }
 

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { Driver } from '../../../../lib/core/driver/driver.js';
 import { EventClaims } from '../../../../lib/core/instances/event-claims.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
+import { StanClosedError } from '../../../../lib/index.js';
 import { FakeClock } from '../../../support/fake-clock.js';
 import { PipelineHarness } from '../../../support/pipeline-harness.js';
 
@@ -133,6 +134,25 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     await clock.advance(ms);
     await peer.arrive(41, redelivery);
     expect(peer.runs).toHaveLength(1);
+  });
+
+  it('runs in the member that has skipped it if a shutdown interrupts its run', async () => {
+    const { clock, owner, peer } = await startBacklog(41);
+    await clock.advance(10_000);
+    await peer.arrive(41, redelivery);
+    owner.pipeline.stop();
+    owner.pipeline.abortRuns(new StanClosedError('listen'));
+    await owner.lastRun().fail(new Error('aborted'));
+    await clock.advance(1);
+    expect(peer.runs).toMatchObject([{ sequence: 41 }]);
+  });
+
+  it('runs in another member if its instance closes while the handler ignores its signal', async () => {
+    const { clock, owner, peer } = await startBacklog(41);
+    await clock.advance(10_000);
+    owner.pipeline.close();
+    await peer.arrive(41, redelivery);
+    expect(peer.runs).toMatchObject([{ sequence: 41 }]);
   });
 
   it('stays claimed after malformed messages', async () => {
