@@ -229,6 +229,11 @@ export class DeliveryPipeline {
     this.extendable?.onReleasedByPeer(events);
   }
 
+  /** See `FixedAckWait`. */
+  setClaimsIgnored(areIgnored: boolean): void {
+    this.fixed?.setClaimsIgnored(areIgnored);
+  }
+
   /** Call it when a lost connection is back. */
   reconnected(): void {
     this.extendable?.onReconnect();

@@ -22,6 +22,7 @@ export class LedgerExchange {
   private readonly ledgers = new Map<string, GroupLedger>();
   /** The clients that have replied to each open query. The echo of the query counts as this client's reply. */
   private readonly replies = new Map<string, Set<string>>();
+  private readonly oldMemberListeners = new Map<string, () => void>();
   private publishData: ReturnType<Driver['openDiscovery']> | undefined;
   private hasInbox = false;
 
@@ -47,6 +48,25 @@ export class LedgerExchange {
   join(ledger: GroupLedger, { announce }: { readonly announce: boolean }): void {
     this.ledgers.set(toKey(ledger.owner), ledger);
     if (announce) this.send('ledgerJoin', ledger.owner, {});
+  }
+
+  /**
+   * Reports whether the group has a member that runs 0.5.0: only that release replies to a query without `ranges`. The
+   * query is repeated only while it gets replies. Call it after `join()`.
+   */
+  watchOldMembers(owner: LossOwner, onChange: (hasOldMembers: boolean) => void): void {
+    const query = (): void => this.send('ledgerQuery', owner, { id: this.own.runId, from: 1, to: 1 });
+    let timers: ReturnType<Clock['startTimer']>[] = [];
+    this.oldMemberListeners.set(toKey(owner), () => {
+      for (const timer of timers) timer.cancel();
+      timers = [
+        this.clock.startTimer(oldMemberPollMs, query),
+        this.clock.startTimer(oldMemberPollMs * 2, () => onChange(false)),
+      ];
+      for (const timer of timers) timer.unref();
+      onChange(true);
+    });
+    query();
   }
 
   /**
@@ -101,6 +121,7 @@ export class LedgerExchange {
     if (runId === this.own.runId) return;
     if (ledgerJoin !== undefined) ledger.joined(client);
     else if (ledgerQuery !== undefined) this.reply(ledger, fields);
+    else if (id === this.own.runId) this.oldMemberListeners.get(key as string)?.();
     else if (id === undefined || replied !== undefined) ledger.merge(decodePart(fields), client);
   }
 
@@ -142,6 +163,7 @@ type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 
 const replyWaitMs = 2_000;
 const maxReplyWaits = 4;
+const oldMemberPollMs = 5_000;
 const maxClientIdLength = 500;
 
 const toKey = (owner: LossOwner): string => JSON.stringify([owner.subject, owner.queueGroup, owner.durableName]);

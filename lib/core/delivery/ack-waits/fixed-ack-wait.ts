@@ -12,6 +12,7 @@ import type { TrackedEvent } from '../tracked-event.js';
  */
 export class FixedAckWait extends AckWaitPolicy {
   private slowestRunMs = 0;
+  private areClaimsIgnored = false;
   private readonly claimedUntilMs = new WeakMap<TrackedEvent, number>();
 
   isExtending(): boolean {
@@ -39,6 +40,11 @@ export class FixedAckWait extends AckWaitPolicy {
   /** Whether the other members were asked to skip the event during its current run. */
   isClaimed(event: TrackedEvent): boolean {
     return this.setup.clock.nowMs() < (this.claimedUntilMs.get(event) ?? -Infinity);
+  }
+
+  /** While another member ignores claims, a queued event needs room for a whole `timeoutMs`. */
+  setClaimsIgnored(areIgnored: boolean): void {
+    this.areClaimsIgnored = areIgnored;
   }
 
   /** Call it when a queued event starts. */
@@ -73,9 +79,9 @@ export class FixedAckWait extends AckWaitPolicy {
     if (!this.isShared || this.isTimelyRetry(event, nowMs)) return event.tries > 0 ? this.timeoutMs : 0;
     const lostMs = getLostMs(event);
     // Older releases and disconnected members miss a claim, so an ordinary run should not depend on it.
-    if (event.tries === 0 && claims !== undefined)
+    if (event.tries === 0 && claims !== undefined && !this.areClaimsIgnored)
       return Math.min(this.slowestRunMs + lostMs, this.timeoutMs) + this.marginMs;
-    const needsWholeTimeout = event.tries > 0 && this.timeoutMs > 0;
+    const needsWholeTimeout = (event.tries > 0 || this.areClaimsIgnored) && this.timeoutMs > 0;
     const spareMs = options.ackWaitMs - (needsWholeTimeout ? this.timeoutMs : 0);
     const runMs = needsWholeTimeout ? this.timeoutMs : this.slowestRunMs;
     const marginMs = spareMs / 10;
