@@ -115,8 +115,8 @@ jobs:
       - run: npm ci
       - run: npm run server:install
       - run: npm run build
-      - name: Build 0.4.0
-        run: git worktree add ../peer 6cfd8edf && cd ../peer && npm ci && npm run build
+      - name: Build 0.5.0
+        run: git worktree add ../peer 535a3649 && cd ../peer && npm ci && npm run build
       - run: >-
           OUTBOX_LEDGER_PEER=$(realpath ../peer) npx vitest run --project faults-real --project faults-jetstream
           test/faults/outbox-ledger test/faults/commit-order-ledger
