@@ -301,7 +301,7 @@ describe('assertSubscribable', () => {
       assertSubscribable({ subject, subscription: resolve({ durableName: 'd' }), connection: random, where });
     };
     expect(check).toThrow(InvalidOptionError);
-    expect(check).toThrow(/option "clientId" of Tickets.created.*durable "d"/);
+    expect(check).toThrow(/option "clientId" of Tickets.created.*durableName "d"/);
   });
 
   it('rejects an invalid subject', () => {
