@@ -46,7 +46,7 @@ export class SkippedEvents {
     const { stream_seq: sequence, consumer_seq: deliveries } = delivered;
     const { first_seq: first } = stream.state;
     const method = chooseMethod(stream.config, this.subject);
-    const isSame = created === this.source?.created && method === this.source.method;
+    const isSame = method === this.source?.method && created === this.source.created;
     this.source = { created, method };
     if (!isSame) this.gaps = [];
     // A server that has restarted may have set the consumer back.
