@@ -258,7 +258,7 @@ function start(file, args, cwd, env) {
 /** The README's TypeScript blocks that begin with `// some-file.ts`. */
 function readmeExample() {
   const readme = readFileSync(join(root, 'README.md'), 'utf8');
-  const blocks = [...readme.matchAll(/```ts\n\/\/ ([\w-]+\.ts)\n([\s\S]*?)```/g)];
+  const blocks = [...readme.matchAll(/```ts\n\/\/ ([\w.-]+\.ts)\n([\s\S]*?)```/g)];
   const files = Object.fromEntries(blocks.map(([, file, text]) => [file, text]));
   for (const file of ['app.module.ts', 'main.ts'])
     if (!files[file]) throw new Error(`README.md has no block that begins with "// ${file}"`);
