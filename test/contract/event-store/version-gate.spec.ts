@@ -103,7 +103,10 @@ contract('the version gate', (t) => {
     const server = await fixture.start({ version: { ...gate, gapWarnMs: 1 } });
     const gaps = new Map<string, unknown>();
     server.on('gapOpen', ({ key, isFirst }) => gaps.set(key, isFirst));
-    await fixture.publish(['a', 1], ['a', 2], ['b', 0], ['b', 2]);
+    // Health names only the oldest gap.
+    await fixture.publish(['a', 1], ['a', 2]);
+    await t.eventually(() => gaps.size === 1);
+    await fixture.publish(['b', 0], ['b', 2]);
     await t.eventually(() => gaps.size === 2);
     expect(Object.fromEntries(gaps)).toEqual({ a: true, b: undefined });
     expect(server.problems()).toEqual([expect.stringContaining('version.first')]);
