@@ -199,8 +199,8 @@ async function runExample(folder, command, node) {
     const cli = join(folder, 'node_modules', 'nestjs-stan', 'bin', 'nestjs-stan.js');
     await start(node, [cli, 'emit', 'ticket:created', '{"title":"Front row"}'], folder, env).ends(0);
     await app.says(/new ticket: Front row/);
-    const body = new URLSearchParams({ title: 'Balcony' });
-    const signal = AbortSignal.timeout(60_000);
+    const body = new globalThis.URLSearchParams({ title: 'Balcony' });
+    const signal = globalThis.AbortSignal.timeout(60_000);
     const response = await fetch(`http://127.0.0.1:${env.PORT}/tickets`, { method: 'POST', body, signal });
     const text = await response.text();
     if (!response.ok) throw new Error(`POST /tickets responded with ${response.status}: ${text}`);
