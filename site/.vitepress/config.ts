@@ -128,9 +128,8 @@ export default defineConfig({
   title: 'nestjs-stan',
   description: 'The NestJS transport for NATS Streaming and JetStream',
   cleanUrls: true,
-  srcDir: '../docs',
-  // The pages are outside this package, so their imports of Vue would not resolve.
-  vite: { resolve: { alias: { vue: join(import.meta.dirname, '../node_modules/vue') } } },
+  // A copy of docs/, because each page imports Vue, which resolves only inside this package.
+  srcDir: '.cache',
   outDir: join(import.meta.dirname, '../../.cache/site'),
   cacheDir: join(import.meta.dirname, '../../.cache/vitepress'),
   // Examples are 120 columns wide, and the options that they teach are often at the end of a line.
