@@ -50,23 +50,10 @@ export class LedgerExchange {
     if (announce) this.send('ledgerJoin', ledger.owner, {});
   }
 
-  /**
-   * Reports whether the group has a member that runs 0.5.0: only that release replies to a query without `ranges`. The
-   * query is repeated only while it gets replies. Call it after `join()`.
-   */
-  watchOldMembers(owner: LossOwner, onChange: (hasOldMembers: boolean) => void): void {
-    const query = (): void => this.send('ledgerQuery', owner, { id: this.own.runId, from: 1, to: 1 });
-    let timers: ReturnType<Clock['startTimer']>[] = [];
-    this.oldMemberListeners.set(toKey(owner), () => {
-      for (const timer of timers) timer.cancel();
-      timers = [
-        this.clock.startTimer(oldMemberPollMs, query),
-        this.clock.startTimer(oldMemberPollMs * 2, () => onChange(false)),
-      ];
-      for (const timer of timers) timer.unref();
-      onChange(true);
-    });
-    query();
+  /** Only a member that runs 0.5.0 replies to a query without `ranges`. Call it after `join()`. */
+  askOldMembers(owner: LossOwner, onReply: () => void): void {
+    this.oldMemberListeners.set(toKey(owner), onReply);
+    this.send('ledgerQuery', owner, { id: this.own.runId, from: 1, to: 1 });
   }
 
   /**
@@ -163,7 +150,6 @@ type DiscoveryDriver = Pick<Driver, 'openDiscovery' | 'maxDataBytes'>;
 
 const replyWaitMs = 2_000;
 const maxReplyWaits = 4;
-const oldMemberPollMs = 5_000;
 const maxClientIdLength = 500;
 
 const toKey = (owner: LossOwner): string => JSON.stringify([owner.subject, owner.queueGroup, owner.durableName]);
