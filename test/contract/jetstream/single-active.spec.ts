@@ -1,5 +1,6 @@
 // With `singleActive`, a deferred or failed event blocks only its own lane, whichever instance is active.
-import { connect } from '@nats-io/transport-node';
+import { connect, createInbox } from '@nats-io/transport-node';
+import type { Msg } from '@nats-io/transport-node';
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -68,13 +69,7 @@ contract(
         started.push(id);
         if (started.length === 1) throw new Error('not yet');
       };
-      const connection = await connect({ servers: t.broker.url });
-      cleanUpAfterTest(() => connection.close());
-      const request = async (name: string, body: object) => {
-        const reply = await connection.request(`$JS.API.${name}`, JSON.stringify(body));
-        expect(reply.json()).not.toHaveProperty('error');
-        return reply.json<Record<string, readonly string[]>>();
-      };
+      const { request } = await connectToApi(t.broker.url);
       await emitAll(await t.client(), subject, upTo(2));
       await t.app({ controllers: [listenerFor(subject, { ...options, lane: () => 'one' }, handle)] });
       const [stream] = (await request('STREAM.NAMES', { subject }))['streams']!;
@@ -99,3 +94,61 @@ contract(
   },
   { needs: ['nack'] },
 );
+
+contract(
+  'a takeover with singleActive',
+  (t) => {
+    it.skipIf(natsServerMinor() < 11)(
+      'keeps the order if the previous reader acks a redelivered event late',
+      async () => {
+        const subject = fresh('changed');
+        const options = {
+          ...durableQueue(fresh('orders')),
+          startAt: 'first',
+          singleActive: true,
+          lane: () => 'one',
+        } as const;
+        const started: number[] = [];
+        const start = () =>
+          t.app({ controllers: [listenerFor(subject, options, (id: number) => void started.push(id))] });
+        await (await start()).close();
+        await emitAll(await t.client(), subject, upTo(3));
+        const { connection, request } = await connectToApi(t.broker.url);
+        const [stream] = (await request('STREAM.NAMES', { subject }))['streams']!;
+        const [consumer] = (await request(`CONSUMER.NAMES.${stream}`, {}))['consumers']!;
+        const pull = async () => {
+          const body = JSON.stringify({ batch: 1, group: 'active' });
+          const inbox = connection.subscribe(createInbox(), { max: 1 });
+          connection.publish(`$JS.API.CONSUMER.MSG.NEXT.${stream}.${consumer}`, body, { reply: inbox.getSubject() });
+          const message = (await inbox[Symbol.asyncIterator]().next()).value as Msg;
+          await request(`CONSUMER.UNPIN.${stream}.${consumer}`, { group: 'active' });
+          return message.reply!;
+        };
+        const [first, second] = [await pull(), await pull()];
+        await connection.request(first, '-NAK');
+        await start();
+        await t.eventually(async () =>
+          expect(await request(`CONSUMER.INFO.${stream}.${consumer}`, {})).toMatchObject({ num_ack_pending: 3 }),
+        );
+
+        // The new reader has as many events as are pending now, but event 1 is not among them.
+        await connection.request(first, '+ACK');
+        await t.pass(1_000);
+        await connection.request(second, '-NAK');
+        await t.eventually(() => expect(started).toEqual([1, 2]));
+      },
+    );
+  },
+  { needs: ['nack'] },
+);
+
+async function connectToApi(url: string) {
+  const connection = await connect({ servers: url });
+  cleanUpAfterTest(() => connection.close());
+  const request = async (name: string, body: object) => {
+    const reply = await connection.request(`$JS.API.${name}`, JSON.stringify(body));
+    expect(reply.json()).not.toHaveProperty('error');
+    return reply.json<Record<string, readonly string[]>>();
+  };
+  return { connection, request };
+}

@@ -3,6 +3,7 @@ import type { Clock } from '../../../core/util/clock.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 import { DeferredEvents } from './deferred-events.js';
+import { HeldEvents } from './held-events.js';
 import type { PinnedMessage } from './jetstream-message.js';
 import type { PullRequests } from './pull-requests.js';
 
@@ -55,7 +56,7 @@ export class PinnedClient {
   private hasBegun = false;
   private pin: string | undefined;
   /** Events that wait for the pending ones; `undefined` while events start as they arrive. */
-  private held: PinnedMessage[] | undefined;
+  private held: HeldEvents | undefined;
   private cancelPinTimer: (() => void) | undefined;
   private readonly deferred: DeferredEvents;
   private readonly ended = new AbortController();
@@ -100,9 +101,10 @@ export class PinnedClient {
       this.host.onUnpinnedDelivery(message);
       return;
     }
-    if (pin !== this.pin) this.waitForPending(pin);
+    // A pull request can outlive its connection, and then delivers the successors of the events that were lost in transit.
+    if (pin !== this.pin || !this.host.requests.isOpen()) this.waitForPending(pin);
     if (this.held === undefined) this.host.deliver(message);
-    else this.held.push(message);
+    else this.held.add(message);
   }
 
   /** Gives up the pin and waits for the server to pin a member. Running handlers may finish. */
@@ -110,7 +112,7 @@ export class PinnedClient {
     const wasPinned = this.isPinned;
     this.pin = undefined;
     this.cancelPinTimer?.();
-    const given = inOrder([...(this.held ?? []), ...this.deferred.takeAll()]);
+    const given = inOrder([...(this.held?.messages ?? []), ...this.deferred.takeAll()]);
     this.held = undefined;
     for (const message of given) message.release();
     if (wasPinned) this.host.onPinLost();
@@ -185,12 +187,12 @@ export class PinnedClient {
     this.cancelPinTimer?.();
     this.host.requests.setPolicy({ maxBatch: 0, group: priorityGroup, id: pin });
     if (this.held !== undefined) return;
-    this.held = [];
+    this.held = new HeldEvents();
     void this.beginWhenComplete(this.held);
   }
 
   /** Never rejects. */
-  private async beginWhenComplete(held: PinnedMessage[]): Promise<void> {
+  private async beginWhenComplete(held: HeldEvents): Promise<void> {
     const { requests, clock } = this.host;
     // While a pull request is open, events arrive that the server's count may not include.
     const isSettled = (): boolean => requests.isOpen() && !requests.isRequesting();
@@ -199,34 +201,38 @@ export class PinnedClient {
       this.extendHeld();
       const { pin } = this;
       const info = isSettled() ? await this.host.consumerInfo().catch(() => undefined) : undefined;
-      if (info !== undefined && isCurrent() && pin === this.pin && !this.isStale() && isSettled()) this.applyInfo(info);
+      if (info !== undefined && isCurrent() && pin === this.pin && !this.isStale() && isSettled())
+        this.applyInfo(info, held);
       if (isCurrent()) await pauseFor(clock, pauseMs, this.ended.signal).catch(() => undefined);
     }
   }
 
   /** Starts the held events if this member is still pinned and has all pending events. Otherwise pulls the missing ones. */
-  private applyInfo({ num_ack_pending: pendingCount, priority_groups: groups }: PinState): void {
+  private applyInfo(info: PinState, held: HeldEvents): void {
+    const { num_ack_pending: pendingCount, priority_groups: groups } = info;
     const { requests } = this.host;
     const missingCount = pendingCount - requests.unackedCount();
+    held.recordPending(pendingCount, info.ack_floor?.stream_seq ?? 0);
     if (groups !== undefined && groups[0]?.pinned_client_id !== this.pin) {
       // Another member may have handled the held events in the meantime.
       this.standBy();
       requests.pullIfIdle();
-    } else if (missingCount <= 0) this.beginHeld();
-    // Each pull request also renews the pin.
-    else requests.sendPull(missingCount, pendingPullMs, { hasHeartbeats: false });
+    } else if (missingCount > 0) {
+      // Each pull request also renews the pin.
+      requests.sendPull(missingCount, pendingPullMs, { hasHeartbeats: false });
+    } else if (!held.releaseUnverified()) this.beginHeld();
   }
 
   /** Otherwise the server would redeliver them after the ack wait. */
   private extendHeld(): void {
     const extendBeforeMs = this.host.clock.nowMs() - this.host.ackWaitMs / 3;
-    for (const message of this.held ?? []) if (message.arrivedAtMs < extendBeforeMs) void message.extend();
+    for (const message of this.held?.messages ?? []) if (message.arrivedAtMs < extendBeforeMs) void message.extend();
   }
 
   private beginHeld(): void {
     const { requests } = this.host;
     // Events whose ack wait has expired will be redelivered, possibly to another member.
-    const held = inOrder(this.held ?? []).filter(({ isOpen }) => isOpen);
+    const held = inOrder(this.held?.messages ?? []).filter(({ isOpen }) => isOpen);
     this.held = undefined;
     requests.setPolicy({ maxBatch: Infinity, group: priorityGroup, id: this.pin });
     for (const message of held) this.host.deliver(message);

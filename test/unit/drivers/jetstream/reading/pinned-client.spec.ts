@@ -36,10 +36,10 @@ function setUp() {
     isDeleted: async (sequence) => deleted.includes(sequence),
     onStalled: () => (seen.stalls += 1),
   });
-  const take = (sequence: number, { afterMs = 0, pin = 'one' } = {}) => {
+  const take = (sequence: number, { afterMs = 0, pin = 'one', redelivered = false } = {}) => {
     const bytes = Buffer.from(`NATS/1.0\r\nNats-Pin-Id: ${pin}\r\n\r\n`);
     const release = () => seen.released.push(sequence);
-    const message = { sequence, arrivedAtMs: clock.nowMs() + afterMs, isOpen: true, release };
+    const message = { sequence, redelivered, arrivedAtMs: clock.nowMs() + afterMs, isOpen: true, release };
     client.take(
       message as unknown as PinnedMessage,
       { bytes, headersFrom: 0, dataFrom: bytes.length } as InboundMessage,
@@ -52,7 +52,7 @@ function setUp() {
     return settled();
   };
   client.begin();
-  return { clock, client, seen, take, respond, unacked, deleted };
+  return { clock, client, requests, seen, take, respond, unacked, deleted };
 }
 
 it('starts nothing that arrived during a stall of the process, until it has checked the consumer again', async () => {
@@ -86,6 +86,25 @@ it('ignores a pending count that it requested under an earlier pin', async () =>
   await respond('two', 1);
   await respond('two', 5);
   expect(seen.begun).toEqual([]);
+});
+
+it('holds an event that an old pull request delivers after a reconnect', async () => {
+  const { requests, seen, take, respond } = setUp();
+  take(1);
+  await respond('one');
+  requests.isOpen = () => false;
+  take(3);
+  expect(seen.begun).toEqual([1]);
+});
+
+it.each([
+  ['starts a redelivery that is still pending', 0, { begun: [1], released: [] }],
+  ['releases a redelivery that was acked before the first check', 1, { begun: [], released: [1] }],
+])('%s', async (_, ackFloor, expected) => {
+  const { seen, take, respond } = setUp();
+  take(1, { redelivered: true });
+  await respond('one', 1, ackFloor);
+  expect(seen).toMatchObject(expected);
 });
 
 it('lets the pinned member pull first after a leader election', async () => {
