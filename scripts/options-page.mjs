@@ -71,6 +71,8 @@ const explainedElsewhere = {
     'The subject that [stores pauses](../operations/cli.md#pause-and-resume), by default `<service>:control`. Nothing else may use it.',
   answerRequests:
     '[Replies to requests](../guide/request-reply.md). Without it, a `@MessagePattern` that names no other transport fails the start.',
+  maxDeliveries:
+    'The [number of deliveries](failures.md#counting-deliveries) after which a failed event goes to `deadLetter`. Without `deadLetter`, it stays pending and keeps its `maxInFlight` slot.',
   backoffMs:
     'The [delays between deliveries](../guide/failures.md#backoff). Needs JetStream and a durable queue group, and excludes `lane`, `singleActive` and `maxInFlight: 1`.',
   lane: "Returns the name of an event's [lane](../consistency/ordering.md#lanes): 1 to 200 characters or an integer; `null` or `undefined` for none. In each instance, the events of a lane run one at a time, in stored order.",
