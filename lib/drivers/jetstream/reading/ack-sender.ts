@@ -12,7 +12,7 @@ const maxBufferedAcks = 65_536;
 /** Sends the acks, naks and in-progress acks of one subscription. Acks and naks are buffered while disconnected. */
 export class AckSender implements MessageAcks {
   private readonly confirmations: AckConfirmations;
-  private readonly bufferedAcks: [string, Uint8Array][] = [];
+  private readonly bufferedAcks: [reply: string, text: Uint8Array, untilMs: number][] = [];
   /** The messages that were extended in this tick, and the confirmation that they share. */
   private extending: { readonly messages: JetStreamMessage[]; readonly confirmed: Promise<boolean> } | undefined;
   private hasSentDelayedNak = false;
@@ -53,7 +53,9 @@ export class AckSender implements MessageAcks {
     if (this.isClosed) return false;
     this.hasSentDelayedNak ||= text !== ackText && text !== nakText;
     message.isNakked ||= text !== ackText;
-    const isSent = this.send(message.reply, text);
+    // After the ack wait the server redelivers anyway, and a nak would take the event from the member that has it by then.
+    const untilMs = text === nakText ? message.arrivedAtMs + this.request.ackWaitMs : Infinity;
+    const isSent = this.send(message.reply, text, untilMs);
     this.requests.settled(message);
     return isSent;
   }
@@ -71,7 +73,9 @@ export class AckSender implements MessageAcks {
   }
 
   flushBufferedAcks(): void {
-    for (const [reply, text] of this.bufferedAcks.splice(0)) this.send(reply, text);
+    const nowMs = this.host.clock.nowMs();
+    for (const [reply, text, untilMs] of this.bufferedAcks.splice(0))
+      if (nowMs < untilMs) this.send(reply, text, untilMs);
   }
 
   /** Naks the unacked events and returns their number. Nothing is sent afterwards. */
@@ -97,11 +101,12 @@ export class AckSender implements MessageAcks {
     }
   }
 
-  private send(reply: string, text: Uint8Array): boolean {
+  /** @param untilMs - how long it may stay in the buffer */
+  private send(reply: string, text: Uint8Array, untilMs = Infinity): boolean {
     const connection = this.host.connection();
     if (connection === undefined || !this.host.isReady()) {
       // An ack stays valid after a reconnect, since it belongs to the consumer and not to the connection.
-      if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text]);
+      if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text, untilMs]);
       return true;
     }
     try {
