@@ -7,7 +7,8 @@
  *   end every event has an effect or a dead letter. A guarded effect is applied once, and versions in order.
  * - `outbox`: a committed event is published, in order per key. A rolled-back or cancelled event never is.
  * - `publish`: a confirmed publish is stored, in order per subject. JetStream stores any event once, however often it is
- *   resent, and STAN at most once per attempt. A rejected publish may be missing, so it does not count as checked.
+ *   resent, and STAN at most once per attempt, and twice only after a fault. A rejected publish may be missing, so it does
+ *   not count as checked.
  * - `due`: each due time of the job is published, and no delayed event is early. A job makes up only its latest due time,
  *   so a due time is exempt if faults leave the service no 3.5 s before the next one.
  *

@@ -82,6 +82,11 @@ const minShares = {
 const exoticDays: Record<string, Rule> = {
   // After a reconnect, an event is redelivered in the 200 ms between its handler's return and its manual ack.
   'STAN 342': 'once',
+  'STAN 717': 'once',
+  // An instance acks redelivered events and is killed. They expire seconds later, and are reported as lost.
+  'STAN 693': 'loss',
+  // Two events are dropped before the group's first delivery, and a connection goes silent before the first check.
+  'STAN 873': 'loss',
   // Four instances with one slot each get each other's redeliveries twice in a row, and one is idle for 2.8 ack waits.
   'STAN 4769': 'idle',
 };
@@ -116,6 +121,7 @@ it.each([
   ['JetStream', 195, 'a deferred event begins a throttle'],
   ['JetStream', 439, 'a parked event is deferred while another instance has queued it'],
   ['JetStream', 453, 'a released event returns to its lane'],
+  ['JetStream', 827, 'a nak is buffered for longer than the ack wait'],
   ['JetStream', 1622, 'the events behind a failing one fill the window'],
   ['JetStream', 2360, 'a manual ack follows a pause'],
   ['STAN', 3168, 'two instances stop at the same moment'],
@@ -155,6 +161,34 @@ const days = {
     episodes: [
       { type: 'burst', atMs: 0, count: 24, keys: 1, gapMs: 0 },
       { type: 'deploy', atMs: 1_500, stopsFirst: true },
+    ],
+  },
+  'the head of a lane is deferred for several ack waits': {
+    instances: 1,
+    runMs: 5,
+    hasLane: true,
+    episodes: [
+      { type: 'tooManyRequests', atMs: 0, forMs: ackWaitMs * 8, throttle: false },
+      { type: 'burst', atMs: ackWaitMs * 7, count: 3, keys: 1, gapMs: 0 },
+    ],
+  },
+  'an event is deferred with maxInFlight: 1': {
+    instances: 1,
+    runMs: 5,
+    maxInFlight: 1,
+    episodes: [
+      { type: 'tooManyRequests', atMs: 0, forMs: ackWaitMs * 4, throttle: false },
+      { type: 'burst', atMs: ackWaitMs * 3.5, count: 3, keys: 1, gapMs: 0 },
+    ],
+  },
+  'a handler returns early at its timeout': {
+    instances: 1,
+    runMs: 5,
+    timeoutMs: ackWaitMs / 2,
+    returnsOnAbort: true,
+    episodes: [
+      { type: 'slow', atMs: 0, forMs: ackWaitMs / 4, runMs: ackWaitMs },
+      { type: 'burst', atMs: 1, count: 2, keys: 50, gapMs: 0 },
     ],
   },
   'a pause directly follows a loss': {
@@ -234,6 +268,17 @@ it('on JetStream, an instance that is added while long jobs wait runs some of th
   const day = days['an instance is added while long jobs wait'];
   const { timeline } = await simulateDay(1, true, { latencyMs: 1, hasLane: false, ...day });
   expect(timeline.filter((line) => line.includes('pod-2 starts')).length).toBeGreaterThanOrEqual(4);
+});
+
+// The rule `order` exempts the events of a killed instance, since the server may still send them to its open pull request.
+it('on JetStream with maxInFlight: 1, the successor of a killed instance starts with the unacked event', async () => {
+  const episodes = [
+    { type: 'burst', atMs: 0, count: 3, keys: 1, gapMs: 0 },
+    { type: 'kill', atMs: 500 },
+  ];
+  const plan = { latencyMs: 1, hasLane: false, instances: 1, runMs: 1_000, maxInFlight: 1, episodes };
+  const { timeline } = await simulateDay(1, true, plan);
+  expect(timeline.flatMap((line) => /pod-2 starts (\d)/.exec(line)?.[1] ?? [])).toEqual(['1', '2', '3']);
 });
 
 it('on JetStream, instances that fetch in batches and delay their acks share a backlog evenly', async () => {

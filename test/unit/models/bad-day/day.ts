@@ -6,6 +6,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { parseDeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { upTo } from '../../../support/contract.js';
 import { Random } from '../../../support/random.js';
+import { trackHandlers } from '../ordinary-day/track-handlers.js';
 import { VirtualNetwork } from '../ordinary-day/virtual-network.js';
 import { elapse, VirtualTime } from '../ordinary-day/virtual-time.js';
 import { Database } from './database.js';
@@ -24,6 +25,7 @@ const tickMs = 250;
 /** Runs the day of a seed. */
 export async function simulateBadDay(seed: number, isJetStream: boolean): Promise<Rules> {
   const time = new VirtualTime(seed);
+  const forgetHandlers = trackHandlers();
   // The NATS client creates two errors for each request.
   time.replace(Error, { stackTraceLimit: 0 });
   try {
@@ -35,6 +37,7 @@ export async function simulateBadDay(seed: number, isJetStream: boolean): Promis
     return day.rules;
   } finally {
     time.close();
+    forgetHandlers();
   }
 }
 
@@ -60,12 +63,13 @@ class BadDay implements DayContext {
     private readonly isJetStream: boolean,
   ) {
     this.rules = new Rules(isJetStream);
-    this.faults = new Faults(random, broker, this.rules);
+    this.faults = new Faults(random, broker, this.rules, isJetStream);
     this.database = new Database(this.faults, this.rules);
     this.connection = {
       clusterId: broker.clusterId,
       driver: isJetStream ? jetstream() : undefined,
       pingIntervalMs: 1_000,
+      publishTimeoutMs: random.pick([3_000, 30_000]),
       reconnect: { initialDelayMs: 100, maxDelayMs: 1_000 },
     };
     this.subscription = {
@@ -76,7 +80,7 @@ class BadDay implements DayContext {
     };
     const link = network.addHost(broker, { onSent: () => (this.sender = this.publisher) });
     this.sender = this.publisher = { name: 'web', link, isKilled: false };
-    const limits = { maxPublishInFlight: random.pick([2, 1_024]), publishTimeoutMs: random.pick([3_000, 30_000]) };
+    const limits = { maxPublishInFlight: random.pick([2, 1_024]) };
     this.client = new ClientStan({ ...this.connection, ...limits, servers: link.url, clientId: 'web' });
   }
 

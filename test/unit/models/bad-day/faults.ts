@@ -11,8 +11,8 @@ const faultsByStep = {
   commit: ['error', 'conflict', 'slow', 'kill', 'stop', 'databaseDown'],
   commitReply: ['error', 'slow', 'kill', 'cut', 'silence'],
   relay: ['error', 'slow', 'kill', 'stop'],
-  relayReply: ['error', 'slow', 'kill', 'silence', 'brokerRejects'],
-  publish: ['cut', 'silence', 'delay', 'brokerRejects'],
+  relayReply: ['error', 'slow', 'kill', 'silence', 'brokerRejects', 'forget'],
+  publish: ['cut', 'silence', 'delay', 'brokerRejects', 'forget'],
   publishReply: ['cut', 'silence', 'delay', 'kill', 'brokerRestart'],
   deadLetter: ['cut', 'silence', 'stop', 'brokerRejects'],
   deadLetterReply: ['cut', 'silence', 'kill'],
@@ -21,6 +21,9 @@ const faultsByStep = {
 
 /** How long an instance takes to notice a silent connection. */
 const silenceMs = 4_000;
+
+/** Outside of the relay, these give no reason to publish an event again. */
+const harmlessFaults: readonly Fault[] = ['error', 'conflict'];
 
 export type Step = keyof typeof faultsByStep;
 
@@ -36,6 +39,7 @@ export class Faults {
     private readonly random: Random,
     private readonly broker: StanBroker,
     private readonly rules: Rules,
+    private readonly isJetStream: boolean,
   ) {}
 
   begin(durationMs: number): void {
@@ -60,6 +64,7 @@ export class Faults {
     if (fault === undefined) return;
     const ms = this.random.pick([300, 2_500, 7_000]);
     this.rules.record(`${fault} (${ms} ms) at the ${step} of ${process.name}`);
+    if (!harmlessFaults.includes(fault) || step.startsWith('relay')) this.rules.disturbed(ms + silenceMs);
     switch (fault) {
       case 'error':
         throw createConnectionError();
@@ -77,6 +82,10 @@ export class Faults {
         return process.replace?.(fault, ms);
       case 'cut':
         return process.link.cut();
+      case 'forget':
+        if (this.isJetStream) return process.link.cut();
+        this.rules.blocked(process.replace === undefined ? 0 : silenceMs);
+        return void this.broker.faults.forgetClient(process.name);
       case 'silence':
         this.rules.blocked(process.replace === undefined ? 0 : silenceMs);
         return process.link.silence(undefined);
@@ -113,6 +122,7 @@ export class Faults {
   private async interruptBroker(restarts: boolean, ms: number): Promise<void> {
     const { broker } = this;
     this.rules.blocked(ms);
+    this.rules.disturbed(ms);
     if (restarts) await broker.stop();
     const resume = restarts ? () => broker.restart() : broker.faults.refuseToStore('no space left on device');
     await elapse(ms);

@@ -18,6 +18,7 @@ export class Rules {
   private readonly lastVersions = new Map<string, number>();
   private readonly originMs = Date.now();
   private blockedUntilMs = 0;
+  private disturbedUntilMs = 0;
   private availableSinceMs = Date.now();
 
   constructor(private readonly isJetStream: boolean) {}
@@ -61,7 +62,9 @@ export class Rules {
     event.copies += 1;
     if (isHandled) this.bySequence.set(`${subject} ${sequence}`, this.get(effect));
     if (Date.now() < event.dueAtMs) this.violate('due', `${id} is stored ${event.dueAtMs - Date.now()} ms early`);
-    if (this.isJetStream && event.copies > 1) this.violate('publish', `${id} is stored twice`);
+    event.storedAtMs ??= Date.now();
+    const mayRepeat = !this.isJetStream && event.storedAtMs <= this.disturbedUntilMs;
+    if (event.copies > 1 && !mayRepeat) this.violate('publish', `${id} is stored twice`);
     if (rule === 'outbox' && !event.isPromised) this.violate(rule, `${id} is published, but not committed`);
     if (previous?.copies === 0) previous.overtakenBy = id;
   }
@@ -102,6 +105,11 @@ export class Rules {
   /** The broker or the database is unavailable for this long. */
   blocked(ms: number): void {
     this.blockedUntilMs = Math.max(this.blockedUntilMs, Date.now() + ms);
+  }
+
+  /** For this long, a publisher may miss the broker's ack, or fail to record it. */
+  disturbed(ms: number): void {
+    this.disturbedUntilMs = Math.max(this.disturbedUntilMs, Date.now() + ms);
   }
 
   /** A job makes up only its latest due time, so a due time is owed once the service has had the time to publish it. */
@@ -196,6 +204,7 @@ interface Event {
   previous?: Event;
   overtakenBy?: string;
   copies: number;
+  storedAtMs?: number;
   /** Whether it must be stored: it is confirmed, committed or due. */
   isPromised: boolean;
   isApplied: boolean;

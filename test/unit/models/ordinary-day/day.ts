@@ -13,6 +13,7 @@ import { Database, PooledStore } from './pooled-store.js';
 import type { Instance } from './records.js';
 import { serveMonitoring } from './retention.js';
 import { Rules } from './rules.js';
+import { trackHandlers } from './track-handlers.js';
 import { VirtualNetwork } from './virtual-network.js';
 import type { Link } from './virtual-network.js';
 import { elapse, VirtualTime } from './virtual-time.js';
@@ -28,6 +29,7 @@ const connection = { pingIntervalMs: 1_000, reconnect: { initialDelayMs: 50, max
 /** Runs the day of a seed, and returns the first violation of each rule. */
 export async function simulateDay(seed: number, isJetStream: boolean, plan = planDay(new Random(seed), isJetStream)) {
   const time = new VirtualTime(seed);
+  const forgetHandlers = trackHandlers();
   // The NATS client creates two errors for each request.
   time.replace(Error, { stackTraceLimit: 0 });
   const network = new VirtualNetwork(plan.latencyMs, time);
@@ -45,6 +47,7 @@ export async function simulateDay(seed: number, isJetStream: boolean, plan = pla
     await network.run(new Day(plan, network, broker, rules, isJetStream, createLag).run());
   } finally {
     time.close();
+    forgetHandlers();
   }
   return { plan, violations: rules.violations, coverage: rules.coverage, timeline: rules.timeline };
 }
@@ -322,6 +325,7 @@ class Day {
     const error = signal.aborted ? (signal.reason as Error) : partnerError;
     this.rules.runEnded(run, error, signal.aborted || work.isPoison);
     if (instance.state === 'killed') throw new Error('its transaction is rolled back');
+    if (signal.aborted && this.plan.returnsOnAbort === true) return;
     if (error !== undefined) throw error;
     const { ackAfterMs } = this.plan;
     if (ackAfterMs === 0) context.ack();

@@ -52,8 +52,8 @@ export class OrderRule {
   }
 
   check({ instance, event }: Run): void {
-    const { hasLane, hasVersion = false, singleActive = false } = this.plan;
-    if (!hasLane && !hasVersion) return;
+    const { hasLane, hasVersion = false, singleActive = false, maxInFlight } = this.plan;
+    if (!hasLane && !hasVersion && maxInFlight !== 1) return;
     this.failures.delete(event);
     const isStrict = hasVersion || singleActive;
     const earlier = event.key.events.filter(({ id }) => id < event.id);

@@ -16,6 +16,8 @@ export interface Plan {
   readonly perSecond?: number;
   readonly backoffMs?: readonly number[];
   readonly timeoutMs?: number;
+  /** The handler returns instead of throwing when its signal aborts. */
+  readonly returnsOnAbort?: boolean;
   readonly singleActive?: boolean;
   /** With manual acks, how long after its return the handler acks. */
   readonly ackAfterMs?: number;
