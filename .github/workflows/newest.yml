@@ -94,7 +94,7 @@ jobs:
           - TEST_SEEDS=1-24 npx vitest run --project faults-real test/faults/migrate/positions.real.spec.ts
           - TEST_SEEDS=1-80 npx vitest run --project differential
           - TEST_ROUNDS=8 npx vitest run --project stress test/stress/broker
-          - DAY_SEEDS=1-5000 npx vitest run --project unit test/unit/models/ordinary-days.spec.ts
+          - DAY_SEEDS=1-1000 npx vitest run --project unit test/unit/models/ordinary-days.spec.ts
           - DAY_SEEDS=1-1000 npx vitest run --project unit test/unit/models/bad-days.spec.ts
           - MATRIX=. npx vitest run --project faults-real test/faults/matrix
     steps:

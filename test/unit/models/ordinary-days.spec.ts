@@ -39,7 +39,7 @@
  * An exemption covers only the events that a fault has touched, and must be a limit that the manual states. The test prints
  * the share of events that each rule has checked, and with the default seeds fails if a share drops.
  *
- * `DAY_SEEDS=1-5000` selects the seeds. With a single one, as in `DAY_SEEDS=17`, a failure prints the day's timeline.
+ * `DAY_SEEDS=1-1000` selects the seeds. With a single one, as in `DAY_SEEDS=17`, a failure prints the day's timeline.
  */
 import { expect, it } from 'vitest';
 

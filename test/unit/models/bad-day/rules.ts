@@ -115,7 +115,8 @@ export class Rules {
   /** A job makes up only its latest due time, so a due time is owed once the service has had the time to publish it. */
   checkSchedule(hasConnectedInstance: boolean): void {
     const nowMs = Date.now();
-    if (!hasConnectedInstance || nowMs < this.blockedUntilMs) this.availableSinceMs = nowMs;
+    if (!hasConnectedInstance || nowMs < this.blockedUntilMs) this.availableSinceMs = Infinity;
+    else this.availableSinceMs = Math.min(this.availableSinceMs, nowMs);
     const dueAtMs = nowMs - (nowMs % cronIntervalMs);
     if (dueAtMs <= this.originMs) return;
     const event = this.get(new Date(dueAtMs).toISOString());
