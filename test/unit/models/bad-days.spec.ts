@@ -35,6 +35,8 @@ it.each(['JetStream', 'STAN'])(
   'a service loses no data on a bad day on %s',
   { timeout: 30_000 + days * 5_000 },
   async (broker) => {
+    // Nest loads packages during the first start in a process, so the timing of that day depends on the machine.
+    await simulateBadDay(0, broker === 'JetStream');
     const failures: string[] = [];
     const totals = createCounts();
     for (let seed = first; seed <= last; seed += 1) {

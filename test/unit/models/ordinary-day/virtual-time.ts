@@ -1,5 +1,9 @@
 import timers from 'node:timers';
 
+// The library loads these on demand. That takes real time, during which the virtual clock would run ahead.
+import '@nats-io/transport-node';
+import 'croner';
+
 import { Random } from '../../../support/random.js';
 
 /**
