@@ -7,7 +7,7 @@ import { describeProblem } from '../../core/reports/problems.js';
 import type { Problem } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
-import type { CheckedHandlers } from '../handlers/handlers.js';
+import type { CheckedHandlers } from '../handlers/check-handlers.js';
 import { nestPatches } from '../patches/patch-table.js';
 import type { AttachedApp } from '../patches/registration.js';
 import { findEmptiedClasses } from './emptied-classes.js';

@@ -1,5 +1,5 @@
 import { parseSwitch } from '../../core/options/parse-settings.js';
-import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
 export function checkHandlerOptions(

@@ -4,7 +4,7 @@ import type { GroupHandlers, HandlerBySubject } from '../../core/instances/group
 import { getQueriedCluster } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
-import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 
 /** Bounds memory if another service keeps restarting with different handlers. */
 const maxReported = 100;

@@ -1,6 +1,6 @@
 import { isError } from '../../core/errors/describe.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
-import type { CheckedHandlers } from '../handlers/handlers.js';
+import type { CheckedHandlers } from '../handlers/check-handlers.js';
 import { takesOnlyPayload } from '../patches/direct-call.js';
 
 /**

@@ -1,6 +1,6 @@
 import type { AbortCause, Run } from '../../core/delivery/run.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
-import type { SubscribableHandler } from './handlers.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
 
 /** Warns, once per cause, that a handler has returned after its signal aborted, and that this counts as a success. */
 export function createLateReturnWarning(

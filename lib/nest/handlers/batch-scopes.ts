@@ -3,8 +3,8 @@ import type { BatchScope } from '../../core/batches/batch-run.js';
 import { HandlerConflictError, InvalidOptionError } from '../../core/errors/options.js';
 import { getInboxConsumer } from '../../core/exactly-once/inbox-gate.js';
 import type { InboxOptions } from '../../core/options/exactly-once.js';
-import { getRecordOwner } from './handlers.js';
-import type { SubscribableHandler } from './handlers.js';
+import { getRecordOwner } from './subscribable-handler.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
 
 /**
  * Connects the batches of a server's handlers to its event store. The server does not know which handler uses which

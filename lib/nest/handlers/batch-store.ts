@@ -6,7 +6,7 @@ import type { StanEventStore } from '../../core/store/event-store.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import type { NestModules } from '../patches/registration.js';
 import { StanBatch } from '../stan-batch.js';
-import { requireStore } from './handlers.js';
+import { requireStore } from './resolve-store.js';
 
 /**
  * Prepares the event store at the start if a batch of the app needs it, and returns it. A database that is down or silent does

@@ -1,7 +1,8 @@
 import { getInboxConsumer } from '../../core/exactly-once/inbox-gate.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import { startTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
-import type { CheckedHandlers, SubscribableHandler } from './handlers.js';
+import type { CheckedHandlers } from './check-handlers.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
 
 /**
  * The handlers with a `podName` that record their events under the service's name. Releases differ in which name they used,

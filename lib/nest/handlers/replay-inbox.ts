@@ -20,7 +20,7 @@ import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from '../..
 import { Mutex } from '../../core/util/synchronization.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import { NonRetriableException } from './exceptions.js';
-import type { SubscribableHandler } from './handlers.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
 
 /**
  * Delivers a replayed dead letter to the handler that failed it. Other handlers of the event, in this service or

@@ -9,9 +9,9 @@ import { getDirectCall, isThenable } from '../patches/direct-call.js';
 import { failOnceMethodEnds, untilMethodEnds } from '../patches/method-tracking.js';
 import { StanContext } from '../stan-context.js';
 import type { FilterWarnings } from './filter-warnings.js';
-import type { SubscribableHandler } from './handlers.js';
 import { runBetweenHooks } from './processing-hooks.js';
 import type { ProcessingHooks } from './processing-hooks.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
 import { untilComplete } from './until-complete.js';
 
 /** Runs the handlers of a server, between Nest's processing hooks if the app has set any. */

@@ -7,7 +7,7 @@ import { publishConnectionEvent, publishDeliveryEvent } from '../../core/observe
 import type { ResolvedServerOptions, StanLagSource } from '../../core/options/server-and-client.js';
 import { LostEvents } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
-import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import { SafeLogger } from '../log/log.js';
 import { checkListener, EventHub, serverEventNames } from './event-hub.js';
 import { logConnectionEvent, logParkingEvent, logDeliveryEvent, logEventsLost } from './log-events.js';

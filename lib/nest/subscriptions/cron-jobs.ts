@@ -11,7 +11,8 @@ import { listReportedSchedules } from '../../core/reports/handler-timing.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import { realTimeOf } from '../../core/util/clock.js';
-import type { CheckedHandlers, SubscribableHandler } from '../handlers/handlers.js';
+import type { CheckedHandlers } from '../handlers/check-handlers.js';
+import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import type { ServerContext } from './handler-subscription.js';
 
 /** The schedules of a server's `@StanCron` handlers. */

@@ -2,7 +2,7 @@ import type { Driver } from '../../core/driver/driver.js';
 import { getControlSubject, getDeadLetterSubject } from '../../core/options/service.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
-import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import type { ServerContext } from './handler-subscription.js';
 import { OptionalChannels } from './optional-channels.js';
 import type { Pauses } from './pauses.js';

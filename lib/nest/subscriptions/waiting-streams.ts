@@ -10,7 +10,7 @@ import { Quota } from '../../core/limits/quota.js';
 import { getSchedulesSubject } from '../../core/options/service.js';
 import { subjectProblem } from '../../core/options/subscription.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
-import type { SubscribableHandler } from '../handlers/handlers.js';
+import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import { toProblemOwner } from './handler-subscription.js';
 import type { ServerContext } from './handler-subscription.js';
 

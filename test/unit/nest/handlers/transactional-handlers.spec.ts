@@ -2,8 +2,9 @@ import { describe, expect, it } from 'vitest';
 
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
-import { selectTransactionalHandlers, resolveStore } from '../../../../lib/nest/handlers/handlers.js';
-import type { SubscribableHandler } from '../../../../lib/nest/handlers/handlers.js';
+import { resolveStore } from '../../../../lib/nest/handlers/resolve-store.js';
+import type { SubscribableHandler } from '../../../../lib/nest/handlers/subscribable-handler.js';
+import { selectTransactionalHandlers } from '../../../../lib/nest/handlers/transactional-handlers.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 
 const version = { stream: 'ticket', key: () => 'a', version: () => 0 };

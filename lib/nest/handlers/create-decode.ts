@@ -1,0 +1,40 @@
+import { decodeCronEvent } from '../../core/cron/cron-event.js';
+import type { DriverMessage } from '../../core/driver/driver.js';
+import { DecodedEvent, decodeJsonMessage, jsonCodec } from '../../core/payload/codec.js';
+import type { Decoder } from '../../core/payload/codec.js';
+import { ValidationOrder } from '../../core/payload/validation-order.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
+
+/**
+ * Returns the function that decodes a handler's events: it deserializes, then validates and upcasts if the handler has
+ * a contract. The result is a {@link DecodedEvent} if the deserializer also returned headers.
+ */
+export function createDecode(
+  { contract, cron, options }: SubscribableHandler,
+  decoder: Decoder,
+): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text' | 'headerText'>) => unknown {
+  if (cron !== undefined && options.inbox?.id === 'header') return decodeCronEvent;
+  const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text' | 'headerText'>) => unknown =
+    decoder === jsonCodec || cron !== undefined
+      ? decodeJsonMessage
+      : ({ subject, data, headerText }) => decoder.decode(subject, data, headerText);
+  if (contract === undefined) return decode;
+  const order = new ValidationOrder();
+  return (message) => {
+    const { subject, sequence } = message;
+    const read = (value: unknown): unknown => contract.read({ subject, sequence }, value);
+    const decoded: unknown = decode(message);
+    return decoded instanceof Promise
+      ? decoded.then((value: unknown) => readWithin(value, read))
+      : order.keep(readWithin(decoded, read));
+  };
+}
+
+function readWithin(decoded: unknown, read: (value: unknown) => unknown): unknown {
+  if (!(decoded instanceof DecodedEvent)) return read(decoded);
+  const { headers } = decoded;
+  const data = read(decoded.data);
+  return data instanceof Promise
+    ? data.then((value: unknown) => new DecodedEvent(value, headers))
+    : new DecodedEvent(data, headers);
+}

@@ -1,0 +1,58 @@
+import { InvalidOptionError } from '../../core/errors/options.js';
+import { assertBackoffWithin } from '../../core/options/backoff.js';
+import { isEventStore } from '../../core/options/server-and-client.js';
+import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
+import type { StanEventStore } from '../../core/store/event-store.js';
+import type { SubscribableHandler } from './subscribable-handler.js';
+
+/**
+ * The event store of a server; undefined if no handler needs one.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function resolveStore(
+  options: Pick<ResolvedServerOptions, 'store'>,
+  [needing]: readonly SubscribableHandler[],
+): StanEventStore | undefined {
+  if (needing === undefined) return undefined;
+  const name = needing.options.version === undefined ? 'inbox' : 'version';
+  return requireStore(options, `the option ${name} of ${needing.name}`);
+}
+
+/** STAN does not deduplicate, so the event store decides which instance publishes a due time. */
+export function resolveCronStore(
+  options: ResolvedServerOptions,
+  handlers: readonly SubscribableHandler[],
+  isInHarness: boolean,
+): StanEventStore | undefined {
+  const scheduled = handlers.filter(({ cron }) => cron?.isOff === false);
+  if (scheduled[0] === undefined || options.connection.driver !== undefined) return undefined;
+  const inHarness = (remedy: string): string =>
+    isInHarness ? ` (pass the test harness ${remedy}, or schedules: false)` : '';
+  const exclusive = scheduled.find(({ cron }) => cron?.noOverlap === true);
+  if (exclusive !== undefined) {
+    const conflict = `is not supported on NATS Streaming; use JetStream${inHarness("broker: 'jetstream'")}`;
+    throw new InvalidOptionError('noOverlap', 'false', true, { owner: exclusive.name, conflict });
+  }
+  const remedy = inHarness("server: { store: new MemoryEventStore() }, broker: 'jetstream'");
+  return requireStore(options, `the @StanCron of ${scheduled[0].name} on NATS Streaming`, remedy);
+}
+
+/** With `inbox` or `version`, the event store counts the runs of an event. */
+export function assertRunsAreKept({ name, options }: SubscribableHandler, store: StanEventStore | undefined): void {
+  if (options.backoffMs === undefined || store?.recordRun === undefined) return;
+  const limit = { name: 'retentionMs of the store', ms: store.retentionMs, effect: 'the backoff would start over' };
+  assertBackoffWithin(options.backoffMs, limit, name);
+}
+
+/** @throws InvalidOptionError (STAN_INVALID_OPTION) */
+export function requireStore(
+  { store }: Pick<ResolvedServerOptions, 'store'>,
+  neededBy: string,
+  remedy = '',
+): StanEventStore {
+  const expected = `a StanEventStore, which ${neededBy} needs${remedy}`;
+  const found: unknown = typeof store === 'function' ? store() : store;
+  if (isEventStore(found)) return found;
+  const conflict = store === undefined ? `is not set, but ${neededBy} needs a StanEventStore${remedy}` : undefined;
+  throw new InvalidOptionError('store', expected, found, { owner: 'ServerStan', conflict });
+}
