@@ -1,13 +1,13 @@
 // Fails if the public API has lost anything since a release, or exposes types of packages that are not listed below.
-// `test/released/VERSION/api.txt` is the API of that release, a superset of earlier ones. `--write VERSION`
-// records the current API. Reads dist/, so build first.
-import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+// `test/released/api.txt` is the API of the last release. `--write` replaces it only if the check passes, so it also
+// covers all earlier releases. Reads dist/, so build first.
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import ts from 'typescript';
 import { findLostApi } from './api-changes.mjs';
 
 const root = join(import.meta.dirname, '..');
-const releases = join(root, 'test', 'released');
+const record = join(root, 'test', 'released', 'api.txt');
 const pkg = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** A type from any other package would force it on every user who checks types. */
@@ -47,23 +47,15 @@ const checker = program.getTypeChecker();
 const api = entryPoints.map(({ name, file }) => [`# ${name}`, ...describeExports(file)].join('\n')).join('\n\n') + '\n';
 const problems = findForeignImports();
 
-const [action, version] = process.argv.slice(2);
-if (action === '--write') {
-  mkdirSync(join(releases, version), { recursive: true });
-  writeFileSync(join(releases, version, 'api.txt'), api);
-  console.log(`wrote test/released/${version}/api.txt`);
-}
 const fileOf = (wanted) => entryPoints.find(({ name }) => name === wanted).file;
-const released = readdirSync(releases).filter((name) => existsSync(join(releases, name, 'api.txt')));
-for (const name of released) {
-  const before = readFileSync(join(releases, name, 'api.txt'), 'utf8');
-  const lost = findLostApi(before, api, { fileOf, options });
-  problems.push(...lost.map((line) => `${line} (${name} had it)`));
-}
+problems.push(...findLostApi(readFileSync(record, 'utf8'), api, { fileOf, options }));
 for (const problem of problems) console.error(problem);
-process.exitCode = problems.length === 0 ? 0 : 1;
-if (process.exitCode === 0)
-  console.log(`public API: ${api.match(/^[a-z]/gm).length} exports, with all that ${released.join(' and ')} had`);
+if (problems.length > 0) {
+  process.exitCode = 1;
+} else {
+  console.log(`public API: ${api.match(/^[a-z]/gm).length} exports, with all that the last release had`);
+  if (process.argv.includes('--write')) writeFileSync(record, api);
+}
 
 function describeExports(file) {
   const symbol = checker.getSymbolAtLocation(program.getSourceFile(file));
