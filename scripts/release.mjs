@@ -1,8 +1,8 @@
 // `node scripts/release.mjs 1.2.3` names the "Unreleased" sections of the changelog and the upgrade notes, sets the version
-// of the package and of the sample's image, records its API, checks that it can be packed, commits and tags.
+// of the package and of the sample's image, records its API and commits. It tags that commit if the gate passes on it.
 // Before all that, it runs release-grid.mjs, which gets any further arguments.
-// Publishing is a separate step: npm publish.
-import { execFileSync } from 'node:child_process';
+// Pushing the tag publishes the package: see contributing/releasing.md.
+import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -33,15 +33,20 @@ edit('docs/reference/upgrading.md', (text) =>
 for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]').split('\n'))
   edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');
-run('npm', 'run', 'build');
-// Before packing, which bundles dist/: the gate compares the record with the unbundled declarations.
-run('node', join(root, 'scripts', 'api-check.mjs'), '--write', version);
-run('node', join(root, 'scripts', 'check-package.mjs'));
-run('git', 'add', join('test', 'released', version));
+run('node', join(root, 'scripts', 'api-check.mjs'), '--write');
 run('git', 'commit', '-am', `Release ${version}`);
+const commit = git('rev-parse', 'HEAD');
+
+const gate = spawnSync('bash', [join('.ci', 'run')], { cwd: root, stdio: 'inherit' });
+if (git('rev-parse', 'HEAD') !== commit || git('status', '--porcelain') !== '')
+  fail('the checkout has changed while the gate ran: remove the release commit, and release again');
+if (gate.status !== 0) {
+  run('git', 'reset', '--keep', 'HEAD~');
+  fail('the gate has failed, so the release commit was removed: fix the failure, and release again');
+}
 // `git push --follow-tags` pushes only annotated tags.
 run('git', 'tag', '--annotate', '--message', `Release ${version}`, `v${version}`);
-console.log(`v${version} is committed and tagged. Now: git push --follow-tags && npm publish`);
+console.log(`v${version} is committed and tagged. To publish it: git push --follow-tags`);
 
 function edit(file, change) {
   const path = join(root, file);
