@@ -1,6 +1,7 @@
 // @module-tag slow
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -67,7 +68,13 @@ describe('nestjs-stan server', () => {
 
   it('prints debug output only with -SD', async () => {
     const [quiet, loud] = [await start('-p 0'), await start('-p 0 -SD')];
-    await Promise.all([quiet.stop(), loud.stop()]);
+    for (const { io, stop } of [quiet, loud]) {
+      const socket = connect(Number(/nats:\S+:(\d+)/.exec(io.stdout.text)?.[1]), '127.0.0.1');
+      await once(socket, 'data');
+      socket.destroy();
+      await stop();
+    }
+    expect(loud.io.stderr.text).toMatch(/\[DBG\].* connection \d+ opened/);
     expect(quiet.io.stderr.text).not.toContain('[DBG]');
     expect(quiet.io.stderr.text).toContain('[INF] STREAM: ');
   });
