@@ -39,7 +39,10 @@ export class CronChannel {
     const publish = (): Promise<void> => publishAttempt(this.setup, subject, encodeCronEvent(subject, schedule, dueAt));
     // Checked first: the run that keeps the job busy may be this due time, published by another instance.
     const isOverlap = await this.wasBusySince(dueMs);
-    if (!(await isMissing())) return;
+    // A read on STAN takes a subscription, so only the holder of the lock reads. A retry reads without the lock, since
+    // another instance may have published while this one could not get it.
+    const readsFirst = store === undefined || isOverlap || this.open.dueAt === dueAt;
+    if (readsFirst && !(await isMissing())) return;
     assertCurrent();
     if (isOverlap) {
       if (this.skipped.lastMs !== dueMs) this.skipped = { lastMs: dueMs, count: this.skipped.count + 1 };

@@ -147,10 +147,30 @@ describe('CronPublisher', () => {
     const service = new Service();
     const store = new MemoryEventStore();
     for (const skewMs of [0, 0, 20_000]) await service.start({ store, skewMs });
-    // All instances read before any of them has published.
+    // All instances wait for the lock before any of them has published.
     service.beforeReadReply = () => new Promise<void>((resolve) => void service.clock.after(10, resolve));
     await service.clock.advance(2.5 * minuteMs);
     expect(service.published).toEqual(['01:00', '02:00']);
+  });
+
+  it.each([3, 30])('with a store, %i instances read the subject once per due time', async (instanceCount) => {
+    const service = new Service();
+    const store = new MemoryEventStore();
+    for (let count = 0; count < instanceCount; count += 1) await service.start({ store });
+    await service.clock.advance(10_000);
+    let readCount = 0;
+    service.beforeReadReply = async () => (readCount += 1);
+    await service.clock.advance(2 * minuteMs);
+    expect([service.published, readCount]).toEqual([['01:00', '02:00'], 2]);
+  });
+
+  it('has no lasting problem if it gets no transaction, but another instance has published', async () => {
+    const service = new Service();
+    const busyStore = Object.assign(new MemoryEventStore(), { transaction: () => never });
+    const { problems } = await service.start({ store: busyStore });
+    await service.start({ store: new MemoryEventStore() });
+    await service.clock.advance(minuteMs + 15_000);
+    expect([service.published, problems.list()]).toEqual([['01:00'], []]);
   });
 
   it.each([
