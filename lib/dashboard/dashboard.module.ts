@@ -3,6 +3,7 @@ import type { DynamicModule } from '@nestjs/common';
 import { resolveSettings } from '../nest/module/service-options.js';
 import type { ServiceSettings } from '../nest/module/service-options.js';
 import { settingsToken } from '../nest/module/service-providers.js';
+import { keepDistinct } from '../nest/patches/nest-versions.js';
 import { DashboardHost } from './dashboard-host.js';
 import { assertAsyncOptions, assertOptions, readSettings } from './dashboard-options.js';
 import type { StanDashboardAsyncOptions, StanDashboardOptions } from './dashboard-options.js';
@@ -36,7 +37,7 @@ export class StanDashboardModule {
   static forRootAsync<Request = never>(options: StanDashboardAsyncOptions<Request>): DynamicModule {
     assertAsyncOptions(options);
     const { imports = [], guards = [], inject = [], useFactory } = options;
-    return {
+    return keepDistinct({
       module: StanDashboardModule,
       imports,
       controllers: [createController(options, guards)],
@@ -52,6 +53,6 @@ export class StanDashboardModule {
           },
         },
       ],
-    };
+    });
   }
 }

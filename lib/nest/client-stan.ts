@@ -35,6 +35,7 @@ import type { StanClientEvents } from './listeners/client-events.js';
 import { checkListener } from './listeners/event-hub.js';
 import { SafeLogger } from './log/log.js';
 import { assertPattern } from './metadata/handler-metadata.js';
+import { addStatusSubject, observeStatus } from './patches/nest-versions.js';
 import type { ReplyOf, SendArguments } from './request-contract.js';
 import { sendRequest } from './requests/send-request.js';
 import type { RequestSender } from './requests/send-request.js';
@@ -52,7 +53,7 @@ import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budg
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event or request is taken
 export class ClientStan<TEvents extends Record<string, any> = any, TRequests extends Record<string, any> = any>
-  extends ClientProxy<StanClientEvents>
+  extends ClientProxy
   implements OnApplicationBootstrap, OnApplicationShutdown
 {
   /** The connection and its problems. @internal */
@@ -71,6 +72,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     makeDriver: (options: ResolvedConnectionOptions) => Driver = driverFor,
   ) {
     super();
+    addStatusSubject(this);
     this.options = resolveClientOptions(options, stanOptionNames);
     this.logger.wantFields(this.options.logFields);
     this.clientEvents = new ClientEvents(this.options.connection, this.logger);
@@ -88,9 +90,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   /** Emits the current connection status, then each change. */
   override get status(): Observable<StanStatus> {
-    // The class's type argument is `string`, since Nest's ClientsModule rejects a narrower type for a `customClass`.
-    // Only a `StanStatus` is ever emitted.
-    return super.status as Observable<StanStatus>;
+    // Only a `StanStatus` is ever emitted, but Nest 10's `ClientProxy` has no type argument to say so.
+    return observeStatus(super.status, this._status$) as Observable<StanStatus>;
   }
 
   /**

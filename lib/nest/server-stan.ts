@@ -1,6 +1,7 @@
 import type { Logger } from '@nestjs/common';
 import { Server } from '@nestjs/microservices';
 import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs/microservices';
+import type { Observable, ReplaySubject } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError } from '../core/errors/connection.js';
@@ -15,6 +16,7 @@ import type { ProcessingHooks } from './handlers/processing-hooks.js';
 import type { StanServerEvents } from './listeners/event-hub.js';
 import { ServerEvents } from './listeners/server-events.js';
 import { SafeLogger } from './log/log.js';
+import { addStatusSubject, observeStatus } from './patches/nest-versions.js';
 import { ServerLifecycle } from './server/server-lifecycle.js';
 import { ServerRegistration } from './server/server-registration.js';
 import { ServerState } from './server/server-state.js';
@@ -29,13 +31,15 @@ import type { SubscriptionInfo } from './subscriptions/subscriptions.js';
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
  * @publicApi
  */
-export class ServerStan extends Server<StanServerEvents, StanStatus> implements CustomTransportStrategy {
+export class ServerStan extends Server implements CustomTransportStrategy {
   /** An app with several servers gives each its own id with `setTransportId()`, before they listen. */
   override transportId: symbol = STAN_TRANSPORT;
   /** Keeps Nest from logging handler errors, since this transport logs them. */
   override readonly propagatesEventHandlerErrors = true;
   /** A subclass may replace it. */
   protected override readonly logger: Logger = new SafeLogger(ServerStan.name);
+  // Nest 10's `Server` takes no type arguments. This type fits later versions both with and without them.
+  declare protected _status$: ReplaySubject<StanStatus> & ReplaySubject<string>;
   /** Registers the handlers, starts and stops. @internal */
   readonly serverLifecycle: ServerLifecycle;
   /** What health, the metrics and `doctor` read. @internal */
@@ -45,6 +49,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
 
   constructor(options: StanServerOptions, makeDriver?: (options: ResolvedConnectionOptions, clock: Clock) => Driver) {
     super();
+    addStatusSubject(this);
     const resolved = resolveServerOptions(options, stanOptionNames);
     this.serverEvents = new ServerEvents(
       resolved,
@@ -59,6 +64,11 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
       onStatus: (status) => this._status$.next(status),
       close: () => this.close(),
     });
+  }
+
+  /** Emits the current connection status, then each change. */
+  override get status(): Observable<StanStatus> {
+    return observeStatus(super.status, this._status$) as Observable<StanStatus>;
   }
 
   /**
@@ -81,7 +91,7 @@ export class ServerStan extends Server<StanServerEvents, StanStatus> implements 
   /** Identifies this server among several in one app. Call it before the server listens. */
   override setTransportId(transportId: Transport | symbol): void {
     if (transportId === this.transportId) return;
-    // Nest 11.0 has no such method to inherit.
+    // Nest 10 and 11.0 have no such method to inherit.
     this.transportId = transportId as symbol;
     // `connectMicroservice()` may already have registered the handlers, selected by the old id.
     this.serverLifecycle.registration.repeat();

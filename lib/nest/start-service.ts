@@ -14,6 +14,7 @@ import { ServiceDiagnostics } from './module/service-diagnostics.js';
 import { namedServiceToken } from './module/named-service.js';
 import { createForeignModuleError } from './module/package-copies.js';
 import { testEnvironment } from './module/test-environment.js';
+import { getServer, initOnce } from './patches/nest-versions.js';
 import { startTransports } from './patches/transport-starts.js';
 import { HttpConnections } from './shutdown/http-connections.js';
 
@@ -120,11 +121,10 @@ async function start(app: INestApplication, service: ServiceDiagnostics, options
   // It is already attached if an earlier start has failed.
   if (!server.serverLifecycle.registration.isAttached())
     app.connectMicroservice({ strategy: server }, { inheritAppConfig: true });
-  // `serverInstance` is private in Nest.
-  service.checkDuplicateServers(app.getMicroservices().map((one): unknown => Reflect.get(one, 'serverInstance')));
+  service.checkDuplicateServers(app.getMicroservices().map(getServer));
   if (port === undefined) {
     log.log('started without a port, so the app does not serve HTTP');
-    await app.init();
+    await initOnce(app);
   } else if (!isListening(app)) {
     if (hostname === undefined) await app.listen(port);
     else await app.listen(port, hostname);

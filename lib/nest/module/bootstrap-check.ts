@@ -9,8 +9,9 @@ import { listDecoratedHandlers } from '../diagnostics/ignored-methods.js';
 import type { DecoratedHandler } from '../diagnostics/ignored-methods.js';
 import type { SafeLogger } from '../log/log.js';
 import { getDeclarations, patternText } from '../metadata/handler-metadata.js';
+import { onHttpListening } from '../patches/nest-versions.js';
+import type { TransportServer } from '../patches/nest-versions.js';
 import { observeTransportStarts } from '../patches/transport-starts.js';
-import type { TransportServer } from '../patches/transport-starts.js';
 import { isRealServer } from '../server-stan.js';
 import type { ServerStan } from '../server-stan.js';
 import type { ServerRegistration } from '../server/server-registration.js';
@@ -35,7 +36,6 @@ export class BootstrapCheck {
     private readonly log: SafeLogger,
   ) {
     this.registration = server.serverLifecycle.registration;
-    http?.listen$.subscribe(() => this.schedule({ setsHealth: true }));
     observeTransportStarts(modules, {
       onStarting: (transport, isRepeated) => {
         this.addStarted(transport);
@@ -43,6 +43,10 @@ export class BootstrapCheck {
       },
       onListening: () => this.schedule({ setsHealth: false }),
     });
+  }
+
+  watchHttp(): void {
+    if (this.http !== undefined) onHttpListening(this.http, () => this.schedule({ setsHealth: true }));
   }
 
   /** The server counts as started from now on, however long the app's lifecycle hooks take. */

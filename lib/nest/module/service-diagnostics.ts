@@ -48,6 +48,10 @@ export class ServiceDiagnostics {
     this.bootstrap = new BootstrapCheck(server, modules, http, this.log);
   }
 
+  onModuleInit(): void {
+    this.bootstrap.watchHttp();
+  }
+
   onModuleDestroy(): void {
     this.bootstrap.cancel();
   }

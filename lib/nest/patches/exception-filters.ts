@@ -5,10 +5,9 @@ import type { Observable } from 'rxjs';
 
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { isError } from '../../core/errors/describe.js';
-import { installedVersion } from '../../core/errors/installed-version.js';
-import { IncompatibleDependencyError } from '../../core/errors/options.js';
 import { isPromise } from '../../core/payload/codec.js';
 import { isStanContext } from '../stan-context.js';
+import { createUnsupportedNestError } from './nest-versions.js';
 import { patchMethod } from './patch-method.js';
 import {
   internalErrorMessage,
@@ -46,12 +45,8 @@ export function patchBaseExceptionFilter(prototype: object): void {
       },
   );
   if (isPatched) return;
-  const dependency = '@nestjs/microservices';
   const member = 'BaseRpcExceptionFilter.prototype.catch';
-  throw new IncompatibleDependencyError(
-    { dependency, version: installedVersion(dependency), testedVersion: '11 or 12', member, expected: 'a function' },
-    { got: Reflect.get(prototype, 'catch') },
-  );
+  throw createUnsupportedNestError('@nestjs/microservices', member, Reflect.get(prototype, 'catch'));
 }
 
 /** A subclass overrides it to choose its own reply. */

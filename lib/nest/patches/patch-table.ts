@@ -83,15 +83,22 @@ export const nestPatches = {
     why: 'a hybrid app silently ignores them for handlers that are already registered',
     ifMissing: 'there is no warning when they are called too late',
   },
+  httpListen: {
+    target: 'listen() of the HTTP adapter, on Nest 10',
+    scope: 'app',
+    appliedAt: 'app.init()',
+    why: 'Nest 10 does not report that an app has begun to listen',
+    ifMissing: 'there is no warning if an app serves HTTP without starting its handlers',
+  },
 } as const satisfies Record<string, NestPatch>;
 
 export type PatchName = keyof typeof nestPatches;
 
 interface NestPatch {
   readonly target: string;
-  /** `app`: only objects of a microservice that runs on a `ServerStan`. */
+  /** `app`: only objects of an app that has a `ServerStan`. */
   readonly scope: 'process' | 'app';
-  readonly appliedAt: 'import' | 'new ServerStan()' | 'registration';
+  readonly appliedAt: 'import' | 'new ServerStan()' | 'registration' | 'app.init()';
   /** Why no public API does the job. */
   readonly why: string;
   /** What happens if a version of Nest does not have the target. */

@@ -7,6 +7,7 @@ import type { ContextCreator } from './direct-call.js';
 import { patchBaseExceptionFilter, patchExceptionFilters } from './exception-filters.js';
 import { patchInterceptors } from './method-tracking.js';
 import { findNestCopies } from './nest-copies.js';
+import { getServer, warnsOfLateGlobals } from './nest-versions.js';
 import { patchMethod } from './patch-method.js';
 import type { PatchName } from './patch-table.js';
 import { patchDefineMetadata } from './pattern-tracking.js';
@@ -31,7 +32,8 @@ export function patchNest(): void {
       (original) =>
         function () {
           recordServer(this);
-          const hooks = this.serverInstance?.serverLifecycle?.[serverHooksKey];
+          const lifecycle: { readonly [serverHooksKey]?: ServerHooks } | undefined = getServer(this)?.serverLifecycle;
+          const hooks = lifecycle?.[serverHooksKey];
           const register = (): unknown => original.call(this);
           return hooks === undefined ? register() : registerWithHooks(this, hooks, register);
         },
@@ -75,7 +77,7 @@ export interface Controller {
 
 /** The part of Nest's ModulesContainer that is used here. */
 export interface NestModules extends ReadonlyMap<string, NestModule> {
-  /** Replays the servers of the app. Early releases of Nest 11 do not have it. */
+  /** Replays the servers of the app. Nest 10 and early releases of 11 do not have it. */
   getRpcTargetRegistry?(): Observable<unknown>;
 }
 
@@ -137,9 +139,9 @@ function registerWithHooks(nest: Microservice, hooks: ServerHooks, register: () 
 /** For versions of Nest without `getRpcTargetRegistry()`. Misses servers that were connected before the first `ServerStan` was created. */
 const serversByApp = new WeakMap<NestModules, ReadonlySet<unknown>>();
 
-function recordServer({ container, serverInstance }: Microservice): void {
-  const modules = container?.getModules?.();
-  if (modules !== undefined) serversByApp.set(modules, new Set(serversByApp.get(modules)).add(serverInstance));
+function recordServer(nest: Microservice): void {
+  const modules = nest.container?.getModules?.();
+  if (modules !== undefined) serversByApp.set(modules, new Set(serversByApp.get(modules)).add(getServer(nest)));
 }
 
 function listServers(modules: NestModules): readonly ({ readonly transportId?: unknown } | undefined)[] {
@@ -153,7 +155,6 @@ function listServers(modules: NestModules): readonly ({ readonly transportId?: u
 
 /** The part of NestMicroservice that is used here. Everything is optional, since none of it is public. */
 interface Microservice {
-  readonly serverInstance?: { readonly serverLifecycle?: { readonly [serverHooksKey]?: ServerHooks } };
   readonly applicationConfig?: object;
   readonly container?: { getModules?: () => NestModules; getHttpAdapterRef?: () => unknown };
   readonly microservicesModule?: { readonly listenersController?: ListenersController };
@@ -177,10 +178,11 @@ interface NestServer {
 
 /**
  * Calls `onLate` when an app sets global pipes, guards, interceptors or filters after its handlers were registered, which
- * then run without them. In an app without HTTP, Nest logs a warning itself.
+ * then run without them. In an app without HTTP, recent versions of Nest log a warning themselves.
  */
-function patchLateGlobals({ applicationConfig, container }: NestApp, onLate: (method: string) => void): void {
-  if ((container?.getHttpAdapterRef?.() ?? undefined) === undefined) return;
+function patchLateGlobals(nest: NestApp, onLate: (method: string) => void): void {
+  const { applicationConfig, container } = nest;
+  if ((container?.getHttpAdapterRef?.() ?? undefined) === undefined && warnsOfLateGlobals(nest)) return;
   for (const name of ['useGlobalPipes', 'useGlobalGuards', 'useGlobalInterceptors', 'useGlobalFilters'])
     patchMethod<(this: unknown, ...globals: unknown[]) => unknown>(
       applicationConfig,

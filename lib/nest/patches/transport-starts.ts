@@ -1,5 +1,7 @@
 import type { INestApplication } from '@nestjs/common';
 
+import { getServer } from './nest-versions.js';
+import type { TransportServer } from './nest-versions.js';
 import { patchMethod } from './patch-method.js';
 
 /**
@@ -15,7 +17,7 @@ export function patchTransportStarts(prototype: object): void {
       async function (...args) {
         const observers = observersByApp.get(this.container?.getModules?.() ?? this) ?? [];
         const key = getKey(this);
-        for (const observer of observers) observer.onStarting(this.serverInstance ?? {}, starts.has(key));
+        for (const observer of observers) observer.onStarting(getServer(this) ?? {}, starts.has(key));
         const starting = listen.apply(this, args);
         if (!starts.has(key)) starts.set(key, starting);
         try {
@@ -54,19 +56,12 @@ export function recordClose(serverLifecycle: object): void {
 }
 
 function getKey(microservice: object): object {
-  return (microservice as Microservice).serverInstance?.serverLifecycle ?? microservice;
+  return getServer(microservice)?.serverLifecycle ?? microservice;
 }
 
 /** @param modules - the app's ModulesContainer, which its microservices share */
 export function observeTransportStarts(modules: object, observer: StartObserver): void {
   observersByApp.set(modules, [...(observersByApp.get(modules) ?? []), observer]);
-}
-
-/** A server of any transport. */
-export interface TransportServer {
-  readonly transportId?: unknown;
-  /** Only a `ServerStan` has it. */
-  readonly serverLifecycle?: object;
 }
 
 interface StartObserver {
@@ -82,6 +77,5 @@ type Method = (this: Microservice, ...args: unknown[]) => Promise<unknown>;
 
 /** The part of NestMicroservice that is used here. */
 interface Microservice {
-  readonly serverInstance?: TransportServer;
   readonly container?: { getModules?: () => object };
 }

@@ -4,6 +4,7 @@ import type { DynamicModule, FactoryProvider, OnApplicationShutdown } from '@nes
 import { assertObjectIfSet } from '../../core/options/read-options.js';
 import { ClientStan } from '../../nest/client-stan.js';
 import { hasStatus } from '../../nest/module/mock-client.js';
+import { keepDistinct } from '../../nest/patches/nest-versions.js';
 import { ServerStan } from '../../nest/server-stan.js';
 import { StanOutbox } from '../../nest/stan-outbox.js';
 import { MissingLag, StanLag } from '../../stan-monitoring/index.js';
@@ -53,7 +54,7 @@ export class StanMetricsModule implements OnApplicationShutdown {
       inject,
       useFactory: async (...injected) => new StanMetrics(await useFactory(...(injected as never[]))),
     };
-    return { module: StanMetricsModule, imports, providers: [metrics], exports: [StanMetrics] };
+    return keepDistinct({ module: StanMetricsModule, imports, providers: [metrics], exports: [StanMetrics] });
   }
 
   /** Nest's hook: stops listening and takes the metrics out of the registry. */
