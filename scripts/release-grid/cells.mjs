@@ -2,7 +2,9 @@
 
 /**
  * `count` events arrive at once, and each run takes `runMs`. Every `failsEvery`th event fails once, and every
- * `slowEvery`th takes `slowMs`. At `deployAtMs`, new instances replace the running ones.
+ * `slowEvery`th takes `slowMs`. At `deployAtMs`, new instances replace the running ones. At `restartAtMs`, all instances
+ * stop, which interrupts long runs, and then new ones start. `latencyMs` is the one-way delay to the broker. `only` selects
+ * the handlers and timeouts that a workload can affect, to keep the grid quick.
  */
 const workloads = {
   backlog: { count: 64, runMs: 500, instances: 1 },
@@ -11,6 +13,30 @@ const workloads = {
   'two instances': { count: 128, runMs: 600, instances: 2, slowEvery: 127, slowMs: 18_000 },
   deploy: { count: 100, runMs: 700, instances: 2, deployAtMs: 10_000 },
   'short ack wait and deploy': { count: 64, runMs: 300, instances: 1, deployAtMs: 9_000, ackWaitMs: 2_000 },
+  'restart of three workers': {
+    count: 6,
+    runMs: 60_000,
+    instances: 3,
+    restartAtMs: 5_000,
+    ackWaitMs: 600_000,
+    only: /(concurrency|lanes).* \/ (no timeout|timeout 30 min)/,
+  },
+  'restart with latency': {
+    count: 60,
+    runMs: 1_000,
+    instances: 1,
+    restartAtMs: 9_000,
+    latencyMs: 30,
+    only: /(concurrency 1|lane).* \/ no timeout/,
+  },
+  'deploy with latency': {
+    count: 60,
+    runMs: 700,
+    instances: 2,
+    deployAtMs: 5_000,
+    latencyMs: 30,
+    only: /(concurrency|lanes).* \/ timeout 20 s/,
+  },
 };
 
 /** `orderBy` returns the key within which events should succeed in order. */
@@ -26,6 +52,12 @@ const handlers = {
   backoff: { options: { concurrency: 2, backoffMs: [5_000, 60_000] }, needsJetStream: true },
   perKey: { options: { perKey: { key: getCustomer, concurrency: 1 } }, needsJetStream: true },
   'rate limit': { options: { rateLimit: { perSecond: 2 } }, needsJetStream: true },
+  'lanes and concurrency 2': { options: { lane: getCustomer, concurrency: 2 }, orderBy: getCustomer },
+  'lanes and rate limit': {
+    options: { lane: getCustomer, rateLimit: { perSecond: 10 } },
+    orderBy: getCustomer,
+    needsJetStream: true,
+  },
 };
 
 const timeouts = { 'no timeout': undefined, 'timeout 20 s': 20_000, 'timeout 30 min': 1_800_000 };
@@ -36,7 +68,7 @@ export function listCells(pattern) {
   for (const broker of ['stan', 'jetstream'])
     for (const [workloadName, workload] of Object.entries(workloads))
       cells.push(...listRow(broker, workloadName, workload));
-  return cells.filter(({ name }) => new RegExp(pattern).test(name));
+  return cells.filter(({ name, workload }) => workload.only?.test(name) !== false && new RegExp(pattern).test(name));
 }
 
 function listRow(broker, workloadName, workload) {

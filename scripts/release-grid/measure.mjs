@@ -23,7 +23,6 @@ const { VirtualTime, elapse } = await importSimulation('virtual-time.ts');
 const { VirtualNetwork } = await importSimulation('virtual-network.ts');
 
 const subject = 'work';
-const latencyMs = 1;
 const healthIntervalMs = 5_000;
 const idleMs = 60_000;
 /** On STAN with a timeout of 30 minutes, each failure in a lane costs half an hour. */
@@ -47,7 +46,7 @@ class Scenario {
   }
 
   async run() {
-    const { count, instances, deployAtMs } = this.cell.workload;
+    const { count, instances, deployAtMs, restartAtMs } = this.cell.workload;
     while (this.instances.length < instances) await this.startInstance();
     const client = new ClientStan(this.createConnection('shop'));
     await client.connect();
@@ -56,8 +55,9 @@ class Scenario {
     await client.close();
 
     const deploy = deployAtMs === undefined ? undefined : elapse(deployAtMs).then(() => this.deploy());
+    const restart = restartAtMs === undefined ? undefined : elapse(restartAtMs).then(() => this.restart());
     let failedHealthChecks = await this.watchHealth(maxWorkMs, () => this.succeeded.size === count);
-    await deploy;
+    await Promise.all([deploy, restart]);
     // The last acks are not idle traffic.
     await elapse(healthIntervalMs);
     this.bytes = 0;
@@ -77,9 +77,10 @@ class Scenario {
   }
 
   async handle({ id }, context) {
-    const { runMs, slowMs, slowEvery = Infinity, failsEvery = Infinity } = this.cell.workload;
+    const { runMs, slowMs, slowEvery = Infinity, failsEvery = Infinity, restartAtMs } = this.cell.workload;
     this.runCount += 1;
-    await elapse(id % slowEvery === 0 ? slowMs : runMs);
+    const work = elapse(id % slowEvery === 0 ? slowMs : runMs);
+    await (restartAtMs === undefined ? work : Promise.race([work, rejectOnAbort(context.signal)]));
     if (id % failsEvery === 0 && !this.failed.has(id)) {
       this.failed.add(id);
       throw new Error('planned failure');
@@ -121,6 +122,11 @@ class Scenario {
     }
   }
 
+  async restart() {
+    await Promise.all(this.instances.splice(0).map(({ app }) => app.close()));
+    while (this.instances.length < this.cell.workload.instances) await this.startInstance();
+  }
+
   /** Resolves with the number of checks whose status was not `up`. */
   async watchHealth(forMs, isDone) {
     const endMs = Date.now() + forMs;
@@ -144,7 +150,7 @@ class Scenario {
 
 for (const cell of listCells(only)) {
   const time = new VirtualTime(1);
-  const network = new VirtualNetwork(latencyMs, time);
+  const network = new VirtualNetwork(cell.workload.latencyMs ?? 1, time);
   const broker = await StanBroker.start({ port: false, jetstream: cell.isJetStream });
   const result = await network.run(new Scenario(cell, broker, network).run());
   time.close();
@@ -165,13 +171,19 @@ function createController(options, handle) {
   return Worker;
 }
 
+function rejectOnAbort(signal) {
+  return new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+}
+
 function importFile(...path) {
   return import(pathToFileURL(join(...path)).href);
 }
 
-/** Compiles a file of the simulation tests in memory. */
+/** Compiles a file of the simulation tests in memory. The packages that it preloads must be those of the checkout. */
 async function importSimulation(file) {
   const input = join(import.meta.dirname, '../../test/unit/models/ordinary-day', file);
-  const { output } = await build({ input, platform: 'node', write: false });
+  const resolveId = (id, importer) =>
+    importer === undefined || /^(\.|node:)/.test(id) ? null : { id: pathToFileURL(resolve(id)).href, external: true };
+  const { output } = await build({ input, plugins: [{ name: 'packages', resolveId }], platform: 'node', write: false });
   return import(`data:text/javascript,${encodeURIComponent(output[0].code)}`);
 }
