@@ -65,9 +65,9 @@ type SessionState = 'opening' | 'up' | 'silent' | 'closing' | 'dead';
  * One registration of a client id with the server, from the connect request to its end. A dead session is never reused.
  */
 export class StanSession {
-  /** Resolves with the reason when the session has ended. */
-  readonly ended: Promise<StanError>;
-  private endWith!: (reason: StanError) => void;
+  /** Not a promise, which would keep every callback in memory for as long as the session lasts. */
+  private readonly endListeners = new Set<(reason: StanError) => void>();
+  private disposedAtMs: number | undefined;
   private state: SessionState = 'opening';
   private client: StanClient | undefined;
   /** Why the session ends, if that is known before the vendor's client reports its open publishes. */
@@ -87,7 +87,6 @@ export class StanSession {
     private readonly listener: StanSessionListener,
     private readonly setup: StanSessionSetup,
   ) {
-    this.ended = new Promise((resolve) => (this.endWith = resolve));
     this.reconnectDelay = new ReconnectDelay(options.reconnect, setup.clock, Math.random);
     this.transport = new TransportMonitor(options, {
       onLost: () => {
@@ -118,6 +117,16 @@ export class StanSession {
 
   get native(): StanClient | undefined {
     return this.client;
+  }
+
+  get endedAtMs(): number | undefined {
+    return this.disposedAtMs;
+  }
+
+  /** Calls back when the session ends, unless it has ended already. Returns the function that unregisters. */
+  onEnd(listener: (reason: StanError) => void): () => void {
+    this.endListeners.add(listener);
+    return () => this.endListeners.delete(listener);
   }
 
   /** False before the session opens and after it ends, when acks and requests cannot be sent. */
@@ -242,6 +251,13 @@ export class StanSession {
 
   stopReceiving(sid: number): void {
     this.inbound?.remove(sid);
+  }
+
+  /** Frees a subscription that was rejected or cannot be closed. The vendor's client would keep it. */
+  discard({ inbox, inboxSub }: StanSubscriptionObject): void {
+    if (this.client === undefined || !this.isAlive()) return;
+    Reflect.deleteProperty(this.client.subMap ?? {}, inbox);
+    this.client.nc?.unsubscribe(inboxSub);
   }
 
   /** Reports a problem that does not end the session. */
@@ -437,7 +453,9 @@ export class StanSession {
 
   /** Ends the vendor's client at once, with its timers, socket and listeners. */
   private dispose(error: StanError): void {
-    this.endWith(error);
+    this.disposedAtMs ??= this.clock.nowMs();
+    for (const listener of this.endListeners) listener(error);
+    this.endListeners.clear();
     this.pings?.stop();
     this.transport.stop();
     this.publishes?.failAll(this.endReason ?? error);

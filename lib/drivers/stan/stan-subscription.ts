@@ -119,6 +119,7 @@ export class StanSubscription implements DriverSubscription {
   private async attachOnce(session: StanSession): Promise<void> {
     const current = this.attachment;
     if (current?.session === session && current.isLive()) return current.confirmed;
+    this.lostAtMs = current?.session.endedAtMs ?? this.lostAtMs;
     const { lastSession, request } = this;
     const startAt =
       lastSession === undefined ? request.startAt : await this.resolveResumePosition(session, lastSession);
@@ -172,7 +173,11 @@ export class StanSubscription implements DriverSubscription {
         resolve(isAnother);
         if (native === undefined) return;
         session.stopReceiving(native.inboxSub);
-        if (isReady && session.isReady()) native.close();
+        // An event may arrive before the confirmation, which then starts a timer that must end with the session.
+        if (!isReady) return;
+        stopListening();
+        if (session.isReady()) native.close();
+        else session.discard(native);
         isReady = false;
       };
       const receiver: MessageReceiver = (bytes, from, to) => {
@@ -187,13 +192,18 @@ export class StanSubscription implements DriverSubscription {
         finish(false);
         return;
       }
-      void session.ended.then(() => finish(false));
+      const stopListening = session.onEnd(() => finish(false));
+      const fail = (): void => {
+        stopListening();
+        finish(false);
+        session.discard(native);
+      };
       native.on('ready', () => {
         isReady = true;
         cancelWait = session.clock.after(this.options.connectTimeoutMs, () => finish(true));
       });
-      native.on('timeout', () => finish(false));
-      native.on('error', () => finish(false));
+      native.on('timeout', fail);
+      native.on('error', fail);
     });
   }
 
@@ -203,11 +213,11 @@ export class StanSubscription implements DriverSubscription {
     let isRejected = false;
     return new Promise((resolve, reject) => {
       // When the vendor closes a connection, it forgets its requests, and emits none of the events below.
-      void session.ended.then((reason) => {
-        this.lostAtMs = session.clock.nowMs();
+      const stopListening = session.onEnd((reason) => {
         reject(reason instanceof StanClosedError ? new StanClosedError('subscribe') : reason);
       });
       native.on('ready', () => {
+        stopListening();
         this.lastSession = session;
         attachment.confirm();
         resolve();
@@ -225,7 +235,9 @@ export class StanSubscription implements DriverSubscription {
         // As above.
         if (attachment.isReady) return;
         isRejected = true;
+        stopListening();
         attachment.end();
+        session.discard(native);
         reject(toSubscribeError(subject, this.options.clientId, error));
         if (classifyStanError('subscribe', getErrorText(error)) === 'session') {
           session.fail(createUnknownClientError(this.options.clientId), true);
@@ -240,9 +252,11 @@ export class StanSubscription implements DriverSubscription {
     attachment.end();
     // Without its ack inbox it cannot be closed: it would stay on the server and receive events that are never handled.
     if (!attachment.isReady) await attachment.confirmed.catch(() => undefined);
-    // If the transport is down, the session reports that it could not close.
-    if (!attachment.isReady || !attachment.session.isReady()) return undefined;
-    return this.requestClose(attachment);
+    if (!attachment.isReady) return undefined;
+    if (attachment.session.isReady()) return this.requestClose(attachment);
+    // The transport is down, and the session reports that it could not close.
+    attachment.session.discard(attachment.native);
+    return undefined;
   }
 
   private requestClose({ native, session }: Attachment): Promise<StanError | undefined> {

@@ -28,6 +28,8 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   readonly connId: Uint8Array;
   /** The subject of its requests for a subscription. */
   readonly subRequests?: string | null;
+  /** Its subscriptions by inbox. Only closing one removes it. */
+  readonly subMap?: object;
   /** The NATS subscription for the acks of all publishes. */
   readonly ackSubscription: number;
   /** Removes and returns the open publish with this guid; called for each ack that the client has parsed. */
@@ -49,6 +51,8 @@ export interface VendorPendingPublish {
 export interface StanSubscriptionObject extends Subscription {
   /** The subject for acks; set once the server has confirmed the subscription. */
   readonly ackInbox: string | undefined;
+  /** The subject of its messages. */
+  readonly inbox: string;
   /** The NATS subscription for its messages. */
   readonly inboxSub: number;
 }

@@ -86,8 +86,11 @@ export class StreamWriter {
   /** Resolves when the connection is up or closed, or when the signal aborts. */
   async untilConnected(signal: AbortSignal): Promise<void> {
     if (this.reconnected === undefined || signal.aborted) return;
-    const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
+    let onAbort = (): void => undefined;
+    const aborted = new Promise<void>((resolve) => (onAbort = resolve));
+    signal.addEventListener('abort', onAbort);
     await Promise.race([this.reconnected, aborted]);
+    signal.removeEventListener('abort', onAbort);
   }
 
   /** `headers` is the complete header block as a Latin-1 string, including the final empty line. */

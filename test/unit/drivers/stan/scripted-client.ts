@@ -30,6 +30,7 @@ export class ScriptedNats extends EventEmitter {
   stream: object | null = { writableLength: 0, write: (bytes: Buffer) => this.written.push(bytes.toString('latin1')) };
   readonly options = {};
   readonly currentServer = { url: new URL('nats://127.0.0.1:4222') };
+  readonly unsubscribed: number[] = [];
   readonly written: string[] = [];
   /** Ping requests that are waiting for a reply. */
   readonly requests: { readonly timeoutMs: number; readonly reply: (reply: unknown) => void }[] = [];
@@ -53,6 +54,10 @@ export class ScriptedNats extends EventEmitter {
 
   processInbound(): void {
     this.inbound = null;
+  }
+
+  unsubscribe(sid: number): void {
+    this.unsubscribed.push(sid);
   }
 
   sendCommand(): void {}
@@ -85,6 +90,10 @@ export class ScriptedSubscription extends EventEmitter {
     super();
   }
 
+  get inbox(): string {
+    return `_INBOX.${String(this.inboxSub)}`;
+  }
+
   close(): void {
     this.closeCount += 1;
   }
@@ -115,6 +124,7 @@ export class ScriptedClient extends EventEmitter {
   pingTimer: object = {};
   ackSubscription: number | undefined = 1;
   readonly subscriptions: ScriptedSubscription[] = [];
+  readonly subMap: Record<string, ScriptedSubscription> = {};
   readonly ends: string[] = [];
   closeCount = 0;
 
@@ -135,6 +145,7 @@ export class ScriptedClient extends EventEmitter {
     const given = options ?? (groupOrOptions as Record<string, unknown>);
     const made = new ScriptedSubscription(10 + this.subscriptions.length, subject, group, given);
     this.subscriptions.push(made);
+    this.subMap[made.inbox] = made;
     return made;
   }
 
@@ -158,6 +169,7 @@ export class SessionHarness {
   readonly clock: FakeClock;
   readonly reported: Report[] = [];
   readonly session: StanSession;
+  readonly ended: Promise<Error>;
   readonly options: ResolvedConnectionOptions;
   private readonly aborting = new AbortController();
 
@@ -202,6 +214,7 @@ export class SessionHarness {
       },
       { possibleRestartCount, clock, vendorConnect: vendorConnect ?? (() => this.client) },
     );
+    this.ended = new Promise((resolve) => this.session.onEnd(resolve));
   }
 
   /** A session that has been opened. */

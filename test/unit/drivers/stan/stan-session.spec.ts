@@ -38,7 +38,7 @@ describe('a session that is being opened', () => {
     const reason = await failed;
     expect(reason).toBeInstanceOf(ConnectFailedError);
     expect((reason as Error).message).toContain(text);
-    expect(await harness.session.ended).toBe(reason);
+    expect(await harness.ended).toBe(reason);
     expect([harness.session.isReady(), harness.session.isAlive()]).toEqual([false, false]);
     expect([harness.client.ends.length, harness.nats.closed, harness.clock.pendingCount()]).toEqual([1, true, 0]);
     harness.client.emit('connect');
@@ -52,7 +52,7 @@ describe('a session that is being opened', () => {
     const harness = new SessionHarness();
     const failed = harness.open().catch((reason: unknown) => reason);
     let isOver = false;
-    void harness.session.ended.then(() => (isOver = true));
+    void harness.ended.then(() => (isOver = true));
     await harness.clock.advance(899);
     expect(isOver).toBe(false);
     await harness.clock.advance(1);
@@ -226,7 +226,7 @@ describe('a session whose transport is lost', () => {
     expect(forgotten.reportedTypes).toEqual(['transportLost', 'forgotten']);
     expect(unresponsive.reportedTypes).toEqual(['transportLost', 'lost']);
     expect([forgotten.session.isAlive(), unresponsive.session.isAlive()]).toEqual([false, false]);
-    expect(await forgotten.session.ended).toBe(forgotten.reported[1]!.error);
+    expect(await forgotten.ended).toBe(forgotten.reported[1]!.error);
   });
 
   it('reports neither loss nor recovery once it is closing or closed', async () => {
@@ -313,7 +313,7 @@ describe('a session that is lost', () => {
     expect(attempt.cause).toBe(harness.reported[0]!.error);
     expect(harness.session.isAlive()).toBe(false);
     expect([harness.nats.closed, harness.clock.pendingCount()]).toEqual([true, 0]);
-    expect(await harness.session.ended).toBe(harness.reported[0]!.error);
+    expect(await harness.ended).toBe(harness.reported[0]!.error);
   });
 
   it('reports that the NATS client has given up', async () => {
@@ -415,7 +415,7 @@ describe('closing a session', () => {
     harness.client.emit('close');
     expect(await closing).toBeUndefined();
     expect([harness.session.isAlive(), harness.nats.closed, harness.clock.pendingCount()]).toEqual([false, true, 0]);
-    expect(await harness.session.ended).toBeInstanceOf(StanClosedError);
+    expect(await harness.ended).toBeInstanceOf(StanClosedError);
     expect(harness.reported).toEqual([]);
     expect(harness.client.closeCount).toBe(1);
   });

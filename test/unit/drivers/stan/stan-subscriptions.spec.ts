@@ -233,14 +233,32 @@ describe('a new subscription', () => {
     expect(harness.requested).toHaveLength(1);
   });
 
+  it("removes a rejected subscription from the vendor's client", async () => {
+    const harness = await Harness.connected();
+    const { client, nats } = await harness.newSession();
+    void harness.add();
+    await nextTurn();
+    harness.requested[0]!.emit('error', held);
+    expect([client.subMap, nats.unsubscribed]).toEqual([{}, [harness.requested[0]!.inboxSub]]);
+  });
+
+  it("removes a subscription from the vendor's client if it is closed while the transport is down", async () => {
+    const harness = await Harness.connected();
+    const { client, nats } = await harness.newSession();
+    const subscription = await harness.added('orders');
+    client.emit('disconnect');
+    await subscription.close();
+    expect([client.subMap, nats.unsubscribed]).toEqual([{}, [harness.requested[0]!.inboxSub]]);
+  });
+
   it('ends the session if the server does not reply', async () => {
     const harness = await Harness.connected();
     void harness.add();
     await nextTurn();
-    const { session } = harness;
+    const ended = new Promise((resolve) => harness.session.onEnd(resolve));
     harness.requested[0]!.emit('timeout', new Error('timeout'));
     await nextTurn();
-    expect(await session.ended).toBeInstanceOf(SubscribeTimeoutError);
+    expect(await ended).toBeInstanceOf(SubscribeTimeoutError);
     expect(harness.events).toMatchObject([{ error: { code: 'STAN_SUBSCRIBE_TIMEOUT' } }]);
   });
 
