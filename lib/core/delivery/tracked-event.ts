@@ -254,8 +254,8 @@ export class TrackedEvent implements PendingMessage {
   /** Thousands of events may be away for days, and a message keeps its whole network buffer in memory. */
   dropPayload(): void {
     if (this.isHere || this.settled) return;
-    const { subject, sequence, timestampNs, redelivered, redeliveryCount } = this.latest;
-    this.latest = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount };
+    const { subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery } = this.latest;
+    this.latest = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery };
   }
 
   /**

@@ -47,7 +47,7 @@ export class EventLedger implements GroupLedger {
     }
     if (this.host.isStan) this.history.received.add(sequence);
     if (this.host.tracksAcks && this.unacked.size < maxUnacked)
-      this.unacked.set(sequence, this.unacked.size < maxMessages ? message : this.toRecord(message));
+      this.unacked.set(sequence, { redelivered, timestampNs, expiresAtMs: message.expiresAtMs, seenAtMs: undefined });
   }
 
   acked(sequence: number): void {
@@ -137,7 +137,7 @@ export class EventLedger implements GroupLedger {
 
     this.members.delete(clientId);
     if (!host.tracksAcks || countSequences(left) + unacked.size > maxUnacked) return;
-    const record = this.toRecord({ redelivered: true, timestampNs: part.leftSinceNs ?? 0 });
+    const record = { redelivered: true, timestampNs: part.leftSinceNs ?? 0, seenAtMs: host.clock.nowMs() };
     // A member that stops may not know that another one has acked what it leaves.
     for (const { from, to } of left.flatMap((range) => history.acked.listMissing(range)))
       for (let sequence = from; sequence <= to; sequence += 1)
@@ -148,8 +148,7 @@ export class EventLedger implements GroupLedger {
   private listReleased(): number[] {
     const released: number[] = [];
     for (const [sequence, event] of this.unacked) {
-      // A message keeps its whole network buffer in memory.
-      if ('ack' in event) this.unacked.set(sequence, this.toRecord(event));
+      event.seenAtMs ??= this.host.clock.nowMs();
       if (!this.host.holds(sequence)) released.push(sequence);
     }
     return released;
@@ -196,10 +195,6 @@ export class EventLedger implements GroupLedger {
     return members;
   }
 
-  private toRecord({ redelivered, timestampNs, expiresAtMs }: UnackedEvent): UnackedEvent {
-    return { redelivered, timestampNs, expiresAtMs, seenAtMs: this.host.clock.nowMs() };
-  }
-
   /** A newer event with a lower sequence: the broker has lost its state, or the stream was replaced. */
   private startOver(): void {
     this.unacked.clear();
@@ -228,18 +223,16 @@ export interface LedgerHost {
   isPaused(): boolean;
 }
 
-/** The message itself, until it has outlasted a check. */
+/** Not the message itself, which keeps its whole network buffer in memory. */
 interface UnackedEvent extends Pick<DriverMessage, 'redelivered' | 'timestampNs' | 'expiresAtMs'> {
-  /** Shortly after its last arrival. */
-  readonly seenAtMs?: number;
+  /** The time of the first check after its last arrival. */
+  seenAtMs: number | undefined;
 }
 
 /** Not a valid client id. */
 const crashedMember = '';
 
 const maxUnacked = 200_000;
-/** With more unacked events, the ledger keeps only records. */
-const maxMessages = 1_000;
 /** Each check visits every unacked event, so many of them make the checks rarer. */
 const checkMsPerEvent = 0.1;
 

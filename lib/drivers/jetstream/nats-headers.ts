@@ -16,7 +16,9 @@ const ttlUnitsMs: Readonly<Record<string, number>> = { h: 3_600_000, m: 60_000, 
 
 /** The TTL in a block of headers, where it is a number of seconds or a duration such as `1h30m`. */
 export function readTtlMs(block: string): number | undefined {
-  const parts = [...(ttlLine.exec(block)?.[1] ?? '').matchAll(/([\d.]+)(ms|[hms])?/g)];
+  const ttl = ttlLine.exec(block)?.[1];
+  if (ttl === undefined) return undefined;
+  const parts = [...ttl.matchAll(/([\d.]+)(ms|[hms])?/g)];
   const ms = parts.reduce((sum, [, count, unit = 's']) => sum + Number(count) * (ttlUnitsMs[unit] ?? 0), 0);
   return ms > 0 ? ms : undefined;
 }

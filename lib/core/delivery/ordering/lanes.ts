@@ -88,6 +88,8 @@ export class Lanes {
       this.awaitExpired(entry);
       return;
     }
+    // `maxInFlight` does not limit the events that wait on the broker.
+    if (event.failure?.holdsCredit === false) event.dropPayload();
     this.awaitFailed(entry);
   }
 

@@ -9,7 +9,7 @@ import type { JetStreamMessage } from './jetstream-message.js';
  */
 export class DeliveryCredit {
   maxInFlight: number;
-  /** The unacked messages in order of arrival, and some settled ones that were not removed yet. */
+  /** The unacked messages in order of arrival, and at most as many settled ones. */
   private held: JetStreamMessage[] = [];
   private openCount = 0;
   /** Those of the open messages that count towards `maxInFlight`. */
@@ -77,7 +77,6 @@ export class DeliveryCredit {
     this.openCount += 1;
     this.usedCredit += 1;
     this.held.push(message);
-    if (this.held.length > this.openCount * 2 + 64) this.held = this.held.filter(({ isOpen }) => isOpen);
     if (this.cancelSweep === undefined) this.watch(message);
   }
 
@@ -85,6 +84,8 @@ export class DeliveryCredit {
     message.isOpen = false;
     this.openCount -= 1;
     this.releaseCredit(message);
+    // A message keeps its whole network buffer in memory.
+    if (this.held.length > this.openCount * 2) this.held = this.listUnacked();
   }
 
   releaseCredit(message: JetStreamMessage): void {

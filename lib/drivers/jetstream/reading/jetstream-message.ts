@@ -132,8 +132,8 @@ export class JetStreamMessage implements DriverMessage {
     this.origin.releaseCredit(this);
   }
 
-  pullRedelivery(): void {
-    this.origin.pullExtra();
+  get pullRedelivery(): () => void {
+    return this.origin.pullExtra.bind(this.origin);
   }
 
   release(): boolean {
