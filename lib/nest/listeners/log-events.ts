@@ -13,7 +13,7 @@ import { printableStack } from '../../core/errors/printable.js';
 import { describeFirstVersion } from '../../core/exactly-once/gated-handler.js';
 import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
 import { lossRemedy } from '../../core/reports/lost-events.js';
-import type { EventsLostEvent, LossKind } from '../../core/reports/lost-events.js';
+import type { EventsLostEvent, LossKind, LossOwner, LostRange } from '../../core/reports/lost-events.js';
 import { formatCount } from '../../core/util/format.js';
 import { isRetryLater } from '../handlers/exceptions.js';
 import { logLine } from '../log/log.js';
@@ -241,6 +241,17 @@ export function logParkingEvent(logger: LoggerService, event: CountingEvent): vo
       ? 'is parked until the previous version is applied'
       : `is no longer parked: ${event.outcome}`;
   logger.debug?.(`${handler}: ${what} ${outcome}`);
+}
+
+/** Unlike a loss, this changes neither health nor metrics: the events may have been removed on purpose. */
+export function logEventsRemoved(logger: SafeLogger, owner: LossOwner, { from, to }: LostRange): void {
+  const { subject, queueGroup, durableName } = owner;
+  const range = from === to ? `sequence ${from}` : `sequences ${from}-${to}`;
+  logger.warn(
+    `up to ${formatCount(to - from + 1, 'event')} of ${subject} (${range}) had been removed before ` +
+      `${queueGroup ?? durableName ?? 'this service'} could read them; unless they had a TTL or were deleted on purpose, ` +
+      'check max_msgs, max_bytes and max_age of the stream',
+  );
 }
 
 /** Logs the range of events that a service will never handle. */

@@ -282,19 +282,26 @@ export class ConsumerBinding {
     this.stream = stream.config;
     if (isFirst) this.onFirstBind(consumer);
     if (!followed.isFollowingMove) this.idleChecks.recordFullCheck(stream, consumer);
-    await this.reportLost(stream, consumer, isReading);
+    await this.reportLost(stream, consumer, isReading, isFirst);
   }
 
-  private async reportLost(stream: StreamInfo, consumer: ConsumerInfo, isReading: boolean): Promise<void> {
+  private async reportLost(
+    stream: StreamInfo,
+    consumer: ConsumerInfo,
+    isReading: boolean,
+    isFirst: boolean,
+  ): Promise<void> {
     const { skipped } = this;
     if (skipped === undefined) return;
     const gaps = skipped.check(stream, consumer, isReading);
     // The consumer was read before the stream, and may have sent the dropped events in between.
-    const isBehind = skipped.findUnsent(stream, consumer) !== undefined;
+    const isBehind = (isFirst || skipped.hasReachedLimit(stream)) && skipped.findUnsent(stream, consumer) !== undefined;
     const request = isBehind ? this.host.api.consumerInfo(stream.config.name, this.consumer) : undefined;
     const later = await request?.catch(() => undefined);
     const unsent = later === undefined ? undefined : skipped.findUnsent(stream, later);
-    this.request.onLost?.(unsent === undefined ? gaps : [...gaps, unsent]);
+    if (unsent !== undefined && skipped.hasReachedLimit(stream)) gaps.push(unsent);
+    else if (unsent !== undefined && isFirst) this.request.onRemoved?.(unsent);
+    this.request.onLost?.(gaps);
   }
 
   private onFirstBind(consumer: ConsumerInfo): void {

@@ -77,11 +77,15 @@ export class SkippedEvents {
       .map((gap) => ({ ...gap, to: Math.min(gap.to, lastDropped) }));
   }
 
-  /** The dropped events that a consumer has not reached yet. */
+  /** The events that were removed, for whatever reason, and that a consumer has not reached yet. */
   findUnsent(stream: StreamInfo, consumer: ConsumerInfo): LostRange | undefined {
     const unsent = { from: getLastDelivered(consumer) + 1, to: stream.state.first_seq - 1 };
-    const isDropped = unsent.from <= unsent.to && this.position.sinceMs <= getDroppedBeforeMs(stream);
-    return this.source?.method === 'sequences' && isDropped ? unsent : undefined;
+    return this.source?.method === 'sequences' && unsent.from <= unsent.to ? unsent : undefined;
+  }
+
+  /** Whether a limit explains the result of `findUnsent()`. It is a guess, since the server records no reason. */
+  hasReachedLimit(stream: StreamInfo): boolean {
+    return this.position.sinceMs <= getDroppedBeforeMs(stream);
   }
 
   /** Records a gap if the consumer has reached the sequence `to` with too few deliveries. */

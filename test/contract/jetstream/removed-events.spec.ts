@@ -1,0 +1,50 @@
+// @module-tag slow
+import { expect, it } from 'vitest';
+import { contract, upTo } from '../../support/contract.js';
+import { createOperatorStream } from '../../support/operator-stream.js';
+
+contract(
+  'a start after events were removed from the stream',
+  (t) => {
+    /** A stream of one subject, whose service has run once. */
+    async function createStoppedService(config: object) {
+      const shop = await createOperatorStream(t, config);
+      await shop.manager.streams.update(shop.stream, { subjects: [shop.subject] });
+      await (await shop.serve()).close();
+      return shop;
+    }
+
+    it('logs their number once and stays healthy if the limit was raised meanwhile', async () => {
+      const { manager, stream, subject, publish, serve, seen } = await createStoppedService({ max_msgs: 20 });
+      await publish(...upTo(60));
+      await manager.streams.update(stream, { max_msgs: 1_000 });
+
+      const app = await serve();
+      await t.eventually(() => seen.length === 20);
+      expect(app.warnings()).toEqual([expect.stringContaining(`up to 40 events of ${subject} (sequences 1-40)`)]);
+      expect(app.server.problems()).toEqual([]);
+      await app.close();
+      expect((await serve()).warnings()).toEqual([]);
+    });
+
+    it('logs their number and stays healthy if they have expired by their TTL', async () => {
+      const { manager, stream, subject, client, serve } = await createStoppedService({ allow_msg_ttl: true });
+      for (const id of upTo(3)) await client.emitAsync(subject, id, { ttlMs: 1_000 });
+      await t.eventually(async () => (await manager.streams.info(stream)).state.messages === 0);
+
+      const app = await serve();
+      expect(app.warnings()).toEqual([expect.stringContaining('up to 3 events')]);
+      expect(app.server.problems()).toEqual([]);
+    });
+
+    it('reports only a loss if the stream is still full', async () => {
+      const { publish, serve } = await createStoppedService({ max_msgs: 20 });
+      await publish(...upTo(60));
+
+      const app = await serve();
+      expect(app.warnings()).toEqual([]);
+      expect(app.server.problems()).toEqual([expect.stringContaining('at least 40 unhandled events')]);
+    });
+  },
+  { hasOwnStreams: true },
+);
