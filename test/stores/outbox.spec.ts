@@ -481,6 +481,19 @@ describe('the outbox on Postgres', () => {
       await expect(runQuick(outbox, { acked: refs })).rejects.toMatchObject(error);
     });
 
+    it.each([
+      ['0', 'ready', 3],
+      ['0', 'refused', undefined],
+      ['1h', 'ready', 3],
+    ])("keeps transaction_timeout at %s in a test suite's transaction, with %s events", async (limit, state, count) => {
+      const pool = openPool(`-c transaction_timeout=${limit}`);
+      const { schema, outbox } = await fill(pool);
+      if (state === 'refused') await pool.query(`UPDATE ${schema}.outbox SET error = 'full'`);
+      await pool.query('BEGIN');
+      expect((await runQuick(outbox))?.events.length).toBe(count);
+      expect((await pool.query('SHOW transaction_timeout')).rows).toEqual([{ transaction_timeout: limit }]);
+    });
+
     it('closes its connection when the relay gives up', async () => {
       const [{ schema, outbox }, client] = [await fill(), await connect()];
       await client.query(`BEGIN; LOCK ${schema}.outbox`);
