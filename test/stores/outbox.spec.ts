@@ -83,6 +83,34 @@ describe('the outbox on Postgres', () => {
     expect(await read(outbox)).toEqual([]);
   });
 
+  it.each(['remove', 'refuse'])(
+    '%s() looks up each event by its position in a backlog that has no statistics',
+    async (method) => {
+      const schema = postgres.schema();
+      const outbox = await open(createStore({ schema }));
+      await postgres.pool.query(`
+      ALTER TABLE ${schema}.outbox SET (autovacuum_enabled = false);
+      INSERT INTO ${schema}.outbox (service, subject, id, headers, payload, added_at)
+        SELECT 'orders', 'orders', n, 'id=' || n, '', 0 FROM generate_series(1, 2000) AS n`);
+      const refs = (await read(outbox)).slice(0, 10).map(({ ref }) => ref);
+      const sql = fromPg<pg.PoolClient>(postgres.pool);
+      let plan = '';
+      const query = async (tx: pg.PoolClient, text: string, values: readonly unknown[]) => {
+        if (/^(DELETE|UPDATE)/.test(text)) plan = JSON.stringify(await sql.query(tx, `EXPLAIN ${text}`, values));
+        return sql.query(tx, text, values);
+      };
+      const explained = await open(new PostgresEventStore({ ...sql, query }, { schema }));
+      const refusals = refs.map((ref) => ({ ref, error: 'full', retryAtMs: 1 }));
+      await explained.round((round) => (method === 'remove' ? round.remove(refs) : round.refuse(refusals)));
+      expect(plan.match(/\w+ Scan (using \w+ )?on outbox/g)).toEqual([
+        'Index Scan using outbox_ready on outbox',
+        'Tid Scan on outbox',
+      ]);
+      expect(plan).toMatch(/Index Cond: [^}]*position/);
+      expect(await read(outbox)).toHaveLength(1_990);
+    },
+  );
+
   it.each(['this round', 'another relay'])(
     'reads nothing behind an event that %s has refused after inspect()',
     async (refuser) => {

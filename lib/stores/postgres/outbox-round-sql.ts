@@ -54,8 +54,20 @@ export class OutboxRoundSql {
               SELECT service FROM ${this.leases} WHERE service = ${this.service} AND owner = ${owner} FOR UPDATE SKIP LOCKED)`;
   }
 
+  /** For the quick round, which does not run during a backlog. See `isReadyAndIn()`. */
   remove(refs: string, positions: string): string {
-    return `DELETE FROM ${this.ready} AND ${hasRefIn(refs, positions)}`;
+    return `DELETE FROM ${this.ready} AND position = ANY (${positions}) AND (${hasRefIn(refs)}) IS TRUE`;
+  }
+
+  /**
+   * A condition for the ready events with these refs, which takes one index lookup for each. With `position = ANY`, Postgres
+   * before 17 scans the whole backlog if the statistics predate it. `IS TRUE` keeps the last line from choosing that scan.
+   */
+  isReadyAndIn(refs: string, positions: string): string {
+    return `ctid = ANY (ARRAY(
+              SELECT unnest(ARRAY(SELECT ctid FROM ${this.ready} AND position = wanted))
+                FROM unnest(${positions}) AS wanted))
+            AND (due_at IS NULL AND ${hasRefIn(refs)}) IS TRUE`;
   }
 
   /** The ":" before names keeps Kysely's ParseJSONResultsPlugin from parsing a key such as [1.0]. */
@@ -81,7 +93,7 @@ export function toPositions(refs: readonly string[]): string {
   return `{${refs.map((ref) => ref.split('/', 1)[0]).join(',')}}`;
 }
 
-/** The positions are for the index. `IS TRUE` makes Postgres hash the refs; `= ANY` or a join compares each row with each ref. */
-export function hasRefIn(refs: string, positions: string): string {
-  return `position = ANY (${positions}) AND (${rowRef} IN (SELECT unnest(${refs}))) IS TRUE`;
+/** Within `IS TRUE`, Postgres hashes the refs; `= ANY` or a join compares each row with each ref. */
+function hasRefIn(refs: string): string {
+  return `${rowRef} IN (SELECT unnest(${refs}))`;
 }

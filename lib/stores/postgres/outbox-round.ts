@@ -8,7 +8,7 @@ import type {
 } from '../../core/store/outbox-store.js';
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import type { Query } from './background-sql.js';
-import { hasRefIn, OutboxRoundSql, rowRef, toPositions } from './outbox-round-sql.js';
+import { OutboxRoundSql, rowRef, toPositions } from './outbox-round-sql.js';
 import { getCells, toBuffer } from './rows.js';
 import type { SqlRow } from './rows.js';
 
@@ -43,7 +43,8 @@ export class PostgresOutboxRound implements OutboxRound {
   }
 
   async remove(refs: readonly string[]): Promise<void> {
-    await this.query(this.sql.remove(arrayParameter(2, 'text'), arrayParameter(3, 'bigint')), [
+    const isAcked = this.sql.isReadyAndIn(arrayParameter(2, 'text'), arrayParameter(3, 'bigint'));
+    await this.query(`DELETE FROM ${this.sql.events} WHERE ${isAcked}`, [
       this.service,
       toArrayLiteral(refs),
       toPositions(refs),
@@ -57,7 +58,7 @@ export class PostgresOutboxRound implements OutboxRound {
     await this.query(
       `UPDATE ${this.sql.events} SET refusals = refusals + 1,
               error = (${arrayParameter(3, 'text')})[${index}], due_at = (${arrayParameter(4, 'bigint')})[${index}]
-        WHERE service = $1 AND due_at IS NULL AND ${hasRefIn(arrayParameter(2, 'text'), arrayParameter(5, 'bigint'))}`,
+        WHERE ${this.sql.isReadyAndIn(arrayParameter(2, 'text'), arrayParameter(5, 'bigint'))}`,
       [this.service, column('ref'), column('error'), column('retryAtMs'), toPositions(refusals.map(({ ref }) => ref))],
     );
   }
