@@ -10,7 +10,7 @@ const { entryPoints } = JSON.parse(readFileSync(join(root, 'typedoc.json'), 'utf
 
 /** What most services set. The page lists these first. */
 const commonOptions = {
-  'The service': ['service', 'store', 'outbox', 'contract', 'driver', 'drainTimeoutMs'],
+  'The service': ['service', 'store', 'outbox', 'outboxRelay', 'contract', 'driver', 'drainTimeoutMs'],
   'A handler': ['timeoutMs', 'concurrency', 'maxDeliveries', 'backoffMs', 'inbox', 'version', 'lane', 'rateLimit'],
 };
 

@@ -144,13 +144,13 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     await waitForPrepare(this.prepare(), (text) => this.logger.warn(text));
     const { eventStore, store, relay, monitor } = this.open();
     checkStoreSetup(eventStore, (text) => this.logger.warn(text));
-    if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRelay) return;
-    if (store.warning !== undefined) this.logger.warn(store.warning);
-    this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
-    this.startContext.runInAsyncScope(() => {
-      relay.start();
-      void monitor.refresh();
-    });
+    if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRealClient) return;
+    if (this.setup.hasRelay) {
+      if (store.warning !== undefined) this.logger.warn(store.warning);
+      this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
+      this.startContext.runInAsyncScope(() => relay.start());
+    }
+    void this.startContext.runInAsyncScope(() => monitor.refresh());
   }
 
   /** Nest's hook: publishes for at most two more seconds. What is left stays in the outbox for other instances. */
@@ -340,6 +340,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
         return this.readStats();
       },
       eventClock: this.clock,
+      hasRelay: this.setup.hasRelay,
       getFailure: () => relay.failure,
       logger: this.logger,
     });
@@ -374,6 +375,8 @@ interface StanOutboxSetup {
   readonly store: StanEventStore | (() => StanEventStore) | undefined;
   readonly client: ClientStan;
   /** False if a test has replaced the client with a mock. Events then stay in the store. */
+  readonly hasRealClient: boolean;
+  /** The option `outboxRelay`. */
   readonly hasRelay: boolean;
   /** In the test harness, events become due by the test's clock instead of the database's. */
   readonly isInHarness: boolean;

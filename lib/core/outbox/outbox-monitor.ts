@@ -76,7 +76,10 @@ export class OutboxMonitor {
     };
     const backlog = {
       cause: `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${formatCount(waiting, 'event')} waiting`,
-      remedy: 'check the broker',
+      remedy:
+        this.setup.hasRelay === false
+          ? 'this process has outboxRelay: false, so check that another instance runs the relay and reaches the broker'
+          : 'check the broker',
     };
     this.update('refused', refused > 0 ? refusal : undefined);
     // Events also grow old while the service is down, which is no fault of the broker.
@@ -106,6 +109,8 @@ interface OutboxMonitorSetup {
   readonly readStats: () => Promise<OutboxStats>;
   /** The clock by which events age, if a test can advance it. */
   readonly eventClock?: Clock;
+  /** False if only other instances publish the events. */
+  readonly hasRelay?: boolean;
   /** Why the relay's last round failed. */
   readonly getFailure: () => string | undefined;
   readonly logger: { log(text: string): void; warn(text: string): void };

@@ -45,11 +45,19 @@ export interface StanServiceOptions extends Partial<StanServerOptions>, Partial<
    * @defaultValue false
    */
   readonly outbox?: boolean;
+  /**
+   * With `false`, this process can add events to the outbox, but leaves publishing them to the other instances of the service.
+   * Set it in scripts, which may not have the service's broker. Health still reports events that wait too long.
+   * @defaultValue true
+   */
+  readonly outboxRelay?: boolean;
 }
 
 class OwnServiceOptions {
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly outbox?: boolean;
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly outboxRelay?: boolean;
 }
 
 /** The complete options for the providers of a service. */
@@ -57,6 +65,7 @@ export interface ServiceSettings {
   readonly server: StanServerOptions;
   readonly client: StanClientOptions;
   readonly hasOutbox: boolean;
+  readonly hasRelay: boolean;
   /** Unset variables and the defaults used instead, for the message of a failed connection. */
   readonly missing: readonly string[];
 }
@@ -95,7 +104,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   const clientId = own.clientId ?? defaultClientId(service, env);
   const id = typeof clientId === 'function' ? once(clientId) : clientId;
   const isPodName = own.clientId === undefined && typeof clientId === 'string';
-  const { outbox: hasOutbox = false } = readKnownOptions(OwnServiceOptions, options, { owner });
+  const { outbox: hasOutbox = false, outboxRelay = true } = readKnownOptions(OwnServiceOptions, options, { owner });
   // The server and the outbox have to get the same store.
   const store = hasOutbox && typeof own.store === 'function' ? { store: once(own.store) } : {};
   const all = { ...own, ...address, ...store };
@@ -109,6 +118,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
     },
     client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id), ...publisherIdSource },
     hasOutbox,
+    hasRelay: outboxRelay,
     missing: findMissingVariables(own, driver, env),
   };
 }

@@ -74,12 +74,13 @@ export function createClient(options: StanClientOptions): ClientStan {
 
 function createOutbox(settings: ServiceSettings, server: ServerStan, injected: ClientStan): StanOutbox {
   const { service = '', store } = settings.server;
-  const hasRelay = isRealClient(injected);
+  const { hasOutbox: isEnabled, hasRelay } = settings;
+  const hasRealClient = isRealClient(injected);
   // A mock cannot encode events, so a client that never connects does.
-  const client = hasRelay || !settings.hasOutbox ? injected : new ClientStan(settings.client);
+  const client = hasRealClient || !isEnabled ? injected : new ClientStan(settings.client);
   const isInHarness = testEnvironment.getStore() !== undefined;
-  const outbox = new StanOutbox({ isEnabled: settings.hasOutbox, service, store, client, hasRelay, isInHarness });
-  if (hasRelay) {
+  const outbox = new StanOutbox({ isEnabled, service, store, client, hasRealClient, hasRelay, isInHarness });
+  if (hasRealClient) {
     server.serverState.addProblemSource(client.clientConnector);
     client.clientConnector.onDriverConnected = (driver) => server.serverState.servePublisherReports(driver);
   }

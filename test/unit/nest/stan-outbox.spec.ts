@@ -44,6 +44,25 @@ async function start(
 }
 
 describe('StanOutbox', () => {
+  it.each([false, 'false'])(
+    'with outboxRelay: %j, leaves its events to another instance, even at shutdown',
+    async (outboxRelay) => {
+      const { harness, store, outbox, add, emitted } = await start({ outboxRelay });
+      await add('orders', 'now');
+      await add('orders', 'delayed', { delayMs: 1_000 });
+      await harness.advance('2s');
+      await outbox.onModuleDestroy();
+      expect(emitted('orders')).toEqual([]);
+      expect(await outbox.stats()).toMatchObject({ waiting: 2 });
+
+      @Module({ imports: [StanModule.forRoot({ service: 'orders', store, outbox: true })] })
+      class RelayingModule {}
+      await harness.addApp({ module: RelayingModule });
+      await harness.settle();
+      expect(emitted('orders')).toEqual(['now', 'delayed']);
+    },
+  );
+
   it('rejects invalid input before it reaches the store', async () => {
     const { outbox, store } = await start();
     const circular: { self?: object } = {};
