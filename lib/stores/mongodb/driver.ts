@@ -3,6 +3,7 @@
 export interface MongoSession {
   /** The driver creates a new object for each transaction. */
   readonly transaction?: unknown;
+  readonly clientOptions?: MongoAddress;
   readonly hasEnded?: boolean;
   readonly loadBalanced?: boolean;
   readonly id?: unknown;
@@ -14,6 +15,12 @@ export interface MongoSession {
   abortTransaction(...options: unknown[]): Promise<unknown>;
   withTransaction(work: () => Promise<unknown>): Promise<unknown>;
   endSession(): Promise<unknown>;
+}
+
+/** Part of a client's parsed options. */
+export interface MongoAddress {
+  readonly srvHost?: string;
+  readonly hosts?: readonly { toString(): string }[];
 }
 
 export interface MongoDatabase {

@@ -1,12 +1,15 @@
+import { Logger } from '@nestjs/common';
 import { randomUUID } from 'node:crypto';
 
 import { NoTransactionError } from '../../core/errors/delivery.js';
+import { describeValue } from '../../core/errors/describe.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
 import { scanTimeoutMs, storeTimeoutMs } from '../../core/store/store-timeout.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { StanMongo } from './adapters.js';
 import { foundDocument } from './documents.js';
 import { hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
-import type { MongoDatabase, MongoSession } from './driver.js';
+import type { MongoAddress, MongoDatabase, MongoSession } from './driver.js';
 import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
 import type { OutboxCollections } from './outbox-collections.js';
 import { MongoOutboxRound } from './outbox-round.js';
@@ -16,12 +19,16 @@ import type { Transactions } from './transactions.js';
 /** The outbox of one service in a `MongoEventStore`. */
 export class MongoOutbox<Session> implements OutboxStore<Session> {
   private readonly handles = new WeakMap<MongoSession, TransactionHandle>();
+  private readonly hostWarnings = new WarningFilter(20);
+  /** The hosts of the store's client, from `prepare()` on. */
+  private hosts: string | undefined;
 
   constructor(private readonly setup: MongoOutboxSetup<Session>) {}
 
   /** The collections have no migration number, because earlier releases refuse to start if they find one. */
   async prepare(): Promise<void> {
-    const { database } = await this.setup.mongo.connect();
+    const { client, database } = await this.setup.mongo.connect();
+    this.hosts = formatHosts((client as { readonly options?: MongoAddress }).options);
     const { events, keys, leases } = await this.getCollections();
     // Two transactions that create the same collection would conflict.
     for (const { collectionName } of [events, keys, leases])
@@ -57,6 +64,7 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     // If the transaction ends meanwhile, the driver would write outside of it, or in the session's next one.
     const getSession = (): MongoSession => assertInTransaction(tx, transaction, added[0]?.subject ?? '');
     const { events, keys } = await this.getCollections();
+    this.warnIfOtherHosts(getSession());
     const positions = await reservePositions(keys, service, added, getSession);
     const [inserted, upserts]: [object[], object[]] = [[], []];
     for (const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } of added) {
@@ -101,6 +109,18 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return stats.get(service) ?? { waiting: 0, refused: 0, later: 0, oldestMs: 0 };
   }
 
+  /** A session covers all databases of its deployment. Before version 6, the driver also accepts a session of another client. */
+  private warnIfOtherHosts(session: MongoSession): void {
+    const hosts = formatHosts(session.clientOptions);
+    if (hosts === this.hosts || hosts === undefined || this.hosts === undefined) return;
+    if (!this.hostWarnings.allows(hosts)) return;
+    new Logger('MongoEventStore').warn(
+      `the outbox was given a session of a client for ${describeValue(hosts)}, but the store's client is for ` +
+        `${describeValue(this.hosts)}. A commit on another deployment does not store the event: start the session with the ` +
+        "store's client",
+    );
+  }
+
   private getHandle(session: MongoSession): TransactionHandle {
     const known = this.handles.get(session);
     if (known !== undefined && known.transaction === session.transaction) return known;
@@ -124,6 +144,10 @@ interface MongoOutboxSetup<Session> {
 }
 
 const keyLifetimeSeconds = 86_400;
+
+function formatHosts(address: MongoAddress | undefined): string | undefined {
+  return address?.srvHost ?? address?.hosts?.map(String).sort().join(',');
+}
 
 function assertInTransaction(tx: unknown, transaction: unknown, subject: string): MongoSession {
   const session = tx as Partial<MongoSession> | null | undefined;

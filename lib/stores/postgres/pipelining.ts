@@ -17,6 +17,8 @@ import type { Statement } from './undo-log.js';
  * Deferred events are written with the COMMIT, or else just before the next statement, so savepoints and reads work as usual.
  */
 export class PipelinedTransaction<Client extends PipelineClient = PipelineClient> {
+  /** The pool of the client, from `scope()` on. */
+  pool: unknown;
   private state: 'beginning' | 'holdingBack' | 'begun' = 'beginning';
   private readonly begun: Promise<void>;
   /** Statements that are not known to have succeeded. */
@@ -40,6 +42,7 @@ export class PipelinedTransaction<Client extends PipelineClient = PipelineClient
 
   /** Returns the client for the work. */
   scope(tracker: TransactionTracker, pool: unknown, members: Readonly<Record<string, unknown>>): Client {
+    this.pool = pool;
     const connection = {
       pool,
       query: (args: unknown[]) => this.send(args),
