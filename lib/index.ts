@@ -3,6 +3,8 @@
  *
  * Importing it has a side effect: it wraps `Reflect.defineMetadata` to record the patterns of Nest's decorators (see
  * docs/reference/nest-patches.md). That must happen before an app's controllers are loaded.
+ *
+ * A deprecated name is a second export of the same type, because a program cannot augment a type alias.
  */
 import './nest/patches/pattern-tracking.js';
 
@@ -173,7 +175,7 @@ export type {
 export type { EventsLostEvent } from './core/reports/lost-events.js';
 export type { PublishSettledEvent } from './core/observe/publish-observer.js';
 export type {
-  CountingEvent,
+  ParkingEvent,
   EventParkedEvent,
   EventUnparkedEvent,
   GapOpenEvent,
@@ -183,9 +185,9 @@ export type {
 export { stanChannels, type ObservedConnection, type ObservedDelivery } from './core/observe/telemetry.js';
 export type {
   StanTelemetryOptions,
-  HandleAbout,
+  HandleAttributes,
   HandleOutcome,
-  PublishAbout,
+  PublishAttributes,
   RequestAttributes,
   StanTelemetry,
 } from './core/options/server-and-client.js';
@@ -289,8 +291,8 @@ export {
   InvalidSubjectError,
   MessagePatternUnsupportedError,
   UnusedStreamOptionsError,
-  type HandlerConflictFacts,
-  type IncompatibleDependencyFacts,
+  type HandlerConflictDetails,
+  type IncompatibleDependencyDetails,
   type InvalidOptionDetails,
   type UnusedStreamOptionsDetails,
 } from './core/errors/options.js';
@@ -307,7 +309,7 @@ export {
   type InvalidPayloadDetails,
   type PayloadIssue,
   type PublishFailureDetails,
-  type PublishTimeoutFacts,
+  type PublishTimeoutDetails,
 } from './core/errors/publish.js';
 export {
   InvalidReplyError,
@@ -318,3 +320,25 @@ export {
   type ServiceErrorDetails,
 } from './core/errors/requests.js';
 export type { StanErrorCode } from './core/errors/base.js';
+
+// Deprecated names
+export type {
+  /** @deprecated Use `HandleAttributes`. */
+  HandleAttributes as HandleAbout,
+  /** @deprecated Use `PublishAttributes`. */
+  PublishAttributes as PublishAbout,
+} from './core/options/server-and-client.js';
+export type {
+  /** @deprecated Use `ParkingEvent`. */
+  ParkingEvent as CountingEvent,
+} from './core/exactly-once/gated-handler.js';
+export type {
+  /** @deprecated Use `HandlerConflictDetails`. */
+  HandlerConflictDetails as HandlerConflictFacts,
+  /** @deprecated Use `IncompatibleDependencyDetails`. */
+  IncompatibleDependencyDetails as IncompatibleDependencyFacts,
+} from './core/errors/options.js';
+export type {
+  /** @deprecated Use `PublishTimeoutDetails`. */
+  PublishTimeoutDetails as PublishTimeoutFacts,
+} from './core/errors/publish.js';

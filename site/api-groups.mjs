@@ -11,7 +11,7 @@ function regroup(module) {
   const source = readFileSync(new URL('../lib/index.ts', import.meta.url), 'utf8');
   const sections = [...source.matchAll(/^\/\/ (.+)\n((?:export [^;]+;\n)+)/gm)];
   module.groups = sections.map(([, title, statements]) => {
-    const names = statements.replaceAll(/from '.+'/g, '').match(/\w+/g);
+    const names = statements.replaceAll(/from '.+'|\/\*\*.+\*\/|\w+ as /g, '').match(/\w+/g);
     const group = new ReflectionGroup(title, module);
     group.children = names.flatMap((name) => module.children.filter((child) => child.name === name));
     return group;

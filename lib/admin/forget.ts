@@ -8,7 +8,7 @@ import { formatShellOption, resumeCommand } from '../core/errors/shell-command.j
 import { activePauses, findGroupPause, parsePauses } from '../core/instances/pauses.js';
 import { covers } from '../core/options/subject-patterns.js';
 import { findServicePattern, getServiceName } from '../core/reports/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import type { RecordCounts, ServiceSelector } from '../core/store/service-records.js';
 import { removeDurable } from '../drivers/stan/remove-durable.js';
 import type { ForgetRequest, ForgetResult } from './api/forget.js';
@@ -114,9 +114,9 @@ interface Wanted {
 }
 
 interface RemovalPlan {
-  readonly durables: readonly SubscriptionFacts[];
+  readonly durables: readonly SubscriptionDetails[];
   /** A new durable on a replay channel would start from its first message. */
-  readonly keptReplays: readonly SubscriptionFacts[];
+  readonly keptReplays: readonly SubscriptionDetails[];
 }
 
 /** @throws AdminError if there is nothing to forget, a stream is down, or the service is connected or paused */
@@ -126,8 +126,8 @@ async function planRemoval(session: Session, wanted: Wanted): Promise<RemovalPla
   const channels =
     channel === undefined ? await readAllChannels(source, service) : [await requireChannel(source, channel)];
   const own = channels.flatMap((one) => listSubscriptions(one, target));
-  const durables: SubscriptionFacts[] = [];
-  const keptReplays: SubscriptionFacts[] = [];
+  const durables: SubscriptionDetails[] = [];
+  const keptReplays: SubscriptionDetails[] = [];
   for (const one of channels) {
     const found = listSubscriptions(one, target).filter(({ isDurable }) => isDurable);
     const isKept = found.length > 0 && channel === undefined && (await hasReplays(session, one));
@@ -161,7 +161,7 @@ async function hasReplays(session: Session, { subject, events }: ChannelInfo): P
 function nothingToForget(
   { service, channel, target }: Wanted,
   [first]: readonly ChannelInfo[],
-  [kept]: readonly SubscriptionFacts[],
+  [kept]: readonly SubscriptionDetails[],
 ): AdminError {
   if (kept !== undefined)
     return new AdminError('STAN_NOT_FOUND', `"${service}" is already forgotten: ${describeKeptReplay(kept.subject)}`);
@@ -195,7 +195,7 @@ async function dropDeadLetterRequests(session: Session, { channel, target }: Wan
   await storePauses(connection, control.subject, paused, '', (requests) => requests.filter((one) => !isDropped(one)));
 }
 
-function assertOffline(service: string, subscriptions: readonly SubscriptionFacts[]): void {
+function assertOffline(service: string, subscriptions: readonly SubscriptionDetails[]): void {
   const online = subscriptions.filter(({ isOffline }) => !isOffline);
   if (online.length === 0) return;
   const readers = online.flatMap((one) => one.readers.filter(({ isOffline }) => !isOffline));
@@ -214,7 +214,7 @@ async function assertNotPaused(
   control: ChannelInfo | undefined,
   session: Session,
   { service, flags }: Pick<Wanted, 'service' | 'flags'>,
-  durables: readonly SubscriptionFacts[],
+  durables: readonly SubscriptionDetails[],
 ): Promise<void> {
   const isRunning = control !== undefined && isFollowed(control);
   const paused = isRunning ? activePauses((await readPauses(session, control)) ?? []) : [];
@@ -229,14 +229,14 @@ async function assertNotPaused(
   );
 }
 
-async function removeDurables(session: Session, durables: readonly SubscriptionFacts[]): Promise<void> {
+async function removeDurables(session: Session, durables: readonly SubscriptionDetails[]): Promise<void> {
   const source = await session.channels();
   if (source.removeService !== undefined) {
     for (const durable of durables) await source.removeService(durable.subject, getServiceName(durable));
     return;
   }
   // On STAN, a durable without a queue group can only be removed under the client id that owns it.
-  const getOwner = ({ queueGroup, clientId }: SubscriptionFacts): string | undefined =>
+  const getOwner = ({ queueGroup, clientId }: SubscriptionDetails): string | undefined =>
     queueGroup === undefined ? clientId : undefined;
   for (const owner of new Set(durables.map(getOwner))) {
     const remove = async ({ driver }: BrokerConnection): Promise<void> => {

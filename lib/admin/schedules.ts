@@ -7,7 +7,7 @@ import { getSchedulesSubject } from '../core/options/service.js';
 import { subjectProblem } from '../core/options/subscription.js';
 import { decodeHeaders } from '../core/payload/headers.js';
 import { getServiceName, ownSubscriptions } from '../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../core/reports/channel-info.js';
 import { listReportedSchedules } from '../core/reports/handler-timing.js';
 import { inParallel } from '../core/util/in-parallel.js';
 import type * as Api from './api/schedules.js';
@@ -115,7 +115,7 @@ export class Schedules implements Api.StanAdminSchedules {
     return decodeHeaders(event.headerText).get('id') ?? event.storedAt.toISOString();
   }
 
-  private async readOldestUnacked(pending: SubscriptionFacts): Promise<StoredMessage | undefined> {
+  private async readOldestUnacked(pending: SubscriptionDetails): Promise<StoredMessage | undefined> {
     const { subject, handledUpTo = 0, lastSent, startedAt = { sequence: lastSent } } = pending;
     // The ack floor is 0 until the first event is acked, wherever the consumer has started.
     const start = handledUpTo > 0 ? { sequence: handledUpTo + 1 } : startedAt;

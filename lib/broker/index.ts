@@ -9,7 +9,7 @@ export type { StoreCorruptDetails } from './base/errors.js';
 export { BrokerFaults } from './faults/broker-faults.js';
 export type { Fault, FaultFilter } from './faults/broker-faults.js';
 export type { FaultPoint, FaultTarget } from './faults/fault-point.js';
-export type { BrokerEvent, BrokerEventListener, SubscriptionFacts } from './events/broker-events.js';
+export type { BrokerEvent, BrokerEventListener, BrokerSubscriptionInfo } from './events/broker-events.js';
 export { LmdbStore } from './store/lmdb/lmdb-store.js';
 export type { LmdbStoreOptions } from './store/lmdb/lmdb-store.js';
 export { StoreFailedError } from './store/lmdb/store-failed.error.js';
@@ -29,3 +29,7 @@ export type {
   SubscriptionRecord,
   SubscriptionTable,
 } from './store/store.js';
+export type {
+  /** @deprecated Use `BrokerSubscriptionInfo`. */
+  BrokerSubscriptionInfo as SubscriptionFacts,
+} from './events/broker-events.js';

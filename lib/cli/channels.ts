@@ -1,7 +1,7 @@
 import { isInternal } from '../admin/shared/internal-subscriptions.js';
 import { readChannels } from '../admin/shared/session.js';
 import { getServiceName } from '../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../core/reports/channel-info.js';
 import { formatBytes, formatGroup } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
@@ -20,7 +20,7 @@ export function runChannels(argv: readonly string[], io: CliIo): Promise<number>
       const found = await readChannels(source, createUnavailableReporter(io));
       return [found, options.json === true ? undefined : await reader.readIfNeeded({ channels: found })] as const;
     });
-    const isShown = (one: SubscriptionFacts): boolean => options.json === true || !isInternal(one);
+    const isShown = (one: SubscriptionDetails): boolean => options.json === true || !isInternal(one);
     const rows = channels.map((channel) => toRow({ ...channel, subscriptions: channel.subscriptions.filter(isShown) }));
     if (options.json === true) printJson(io, rows);
     else if (rows.length > 0)

@@ -4,7 +4,7 @@ import { isInternal } from '../admin/shared/internal-subscriptions.js';
 import { readChannels } from '../admin/shared/session.js';
 import type { RunningInstance } from '../core/instances/instance-query.js';
 import { getServiceName } from '../core/reports/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import { formatGroup } from '../core/util/format.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
@@ -77,7 +77,7 @@ const columns = [
 ];
 
 function show(
-  lags: readonly SubscriptionFacts[],
+  lags: readonly SubscriptionDetails[],
   instances: readonly RunningInstance[] | undefined,
   directory: ServiceDirectory,
   options: LagOptions,

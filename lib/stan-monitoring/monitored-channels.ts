@@ -1,4 +1,4 @@
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import type { StanMonitoring } from './stan-monitoring.js';
 import type { Channelz, Subscriptionz } from './streaming-types.js';
 
@@ -47,7 +47,7 @@ export function groupRows(rows: readonly Subscriptionz[]): Map<string, Subscript
  * A queue group's position is the highest `last_sent` of its members. Events that the channel's limits have dropped can
  * no longer be delivered.
  */
-function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): SubscriptionFacts {
+function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): SubscriptionDetails {
   const lastSent = Math.max(...rows.map((row) => row.last_sent));
   const dropped = Math.max(0, channel.first_seq - 1);
   const behind = Math.max(0, channel.last_seq - Math.max(lastSent, dropped));
@@ -78,7 +78,7 @@ function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): Subscrip
 }
 
 function getIdentity([row]: readonly Subscriptionz[]): Pick<
-  SubscriptionFacts,
+  SubscriptionDetails,
   'queueGroup' | 'durableName' | 'clientId'
 > {
   if (row === undefined) return {};

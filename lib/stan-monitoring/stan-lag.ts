@@ -9,7 +9,7 @@ import type {
   ChannelInfo,
   ChannelSource,
   LagOf,
-  SubscriptionFacts,
+  SubscriptionDetails,
   SubscriptionLag,
 } from '../core/reports/channel-info.js';
 import type { Retention } from '../core/reports/lost-events.js';
@@ -188,7 +188,7 @@ function getChannelSource(server: LagServer, monitoring: StanMonitoring): Channe
 }
 
 /** Drops the fields that only the CLI uses. */
-function toLag(info: SubscriptionFacts): SubscriptionLag {
+function toLag(info: SubscriptionDetails): SubscriptionLag {
   const { subject, queueGroup, durableName, clientId, members, isOffline, behind, unacked, total, lost, lastSent } =
     info;
   return {

@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { BrokerEvent, StanBroker } from '../broker/index.js';
 import { errorText } from '../core/errors/describe.js';
 import { publishChannel } from '../core/observe/telemetry.js';
-import type { PublishAbout } from '../core/options/server-and-client.js';
+import type { PublishAttributes } from '../core/options/server-and-client.js';
 import { DecodedEvent, mergeHeaders, isPromise } from '../core/payload/codec.js';
 import { noHeaders } from '../core/payload/headers.js';
 import type { FactLog } from './fact-log.js';
@@ -92,7 +92,7 @@ function describeEvent(event: Exclude<BrokerEvent, { type: 'published' | 'delive
 export function observeRejectedPublishes(broker: StanBroker, log: FactLog): () => void {
   const port = Number(new URL(broker.url).port);
   const onError = (message: unknown): void => {
-    const { subject, clientId, serverPort, error } = message as PublishAbout;
+    const { subject, clientId, serverPort, error } = message as PublishAttributes;
     // The channel is shared with other harnesses in this process.
     if (serverPort === port) log.remark(`${subject} publish by ${clientId} FAILED: ${errorText(error)}`);
   };

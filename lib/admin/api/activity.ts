@@ -68,7 +68,7 @@ export interface RunningQuery extends PageQuery {
 /** @publicApi */
 export interface RunningEvent {
   readonly service: string;
-  /** The service, if the field `service` names a group of it that has another name. */
+  /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   readonly subject: string;
   readonly sequence: number;

@@ -116,7 +116,7 @@ export type EventState =
  */
 export interface EventAtService {
   readonly service: string;
-  /** The service, if the field `service` names a group of it that has another name. */
+  /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   /** The wildcard that the service subscribes with. */
   readonly pattern?: string | undefined;

@@ -57,7 +57,7 @@ export interface Finding {
   readonly rule: string;
   readonly subject?: string;
   readonly service?: string;
-  /** The service, if the field `service` names a group of it that has another name. */
+  /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   /** A few words that name the problem. Always set. */
   readonly title?: string;
@@ -79,7 +79,7 @@ export interface ServiceLag {
   readonly subject: string;
   /** Its group: the queue group, else the durable name, else the client id. By default that is the service's name. */
   readonly service: string;
-  /** The service, if the field `service` names a group of it that has another name. */
+  /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   /** Stored but not yet sent. */
   readonly behind: number;

@@ -78,7 +78,7 @@ export interface RetryGroup {
   /** The same in every process. */
   readonly id: string;
   readonly service: string;
-  /** The service, if the field `service` names a group of it that has another name. */
+  /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   readonly subject: string;
   readonly count: number;
@@ -102,7 +102,7 @@ export interface RetryGroup {
  */
 export interface RetryItem {
   readonly service: string;
-  /** The service, if the field `service` names a group of it that has another name. */
+  /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   readonly subject: string;
   readonly sequence: number;

@@ -7,7 +7,7 @@ import { parsePauses } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import { subjectProblem } from '../../core/options/subscription.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
-import type { ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { ActionResult } from '../api/common.js';
 import type { DeadLetterAddRequest } from '../api/dead-letters.js';
@@ -106,7 +106,7 @@ async function findSubscriptions(
   subject: string,
   name: string,
   { includes }: Target,
-): Promise<SubscriptionFacts[]> {
+): Promise<SubscriptionDetails[]> {
   const { subscriptions } = await requireChannel(channels, subject, ignoreUnavailable);
   const own = subscriptions.filter((one) => includes(getServiceName(one), one.pattern ?? subject));
   if (own.length > 0) return own;

@@ -1,4 +1,4 @@
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatBytes, formatCount } from '../../core/util/format.js';
 import { ownStreams } from '../../drivers/jetstream/own-stream-table.js';
 import { isToolReader } from '../shared/internal-subscriptions.js';
@@ -73,7 +73,7 @@ function listFullChannels(snapshot: Snapshot): FullChannel[] {
 }
 
 /** STAN has no ack floor, so only the instances can name an unacked event that is far behind the others. */
-function findOldestUnhandled(snapshot: Snapshot, subscription: SubscriptionFacts): number {
+function findOldestUnhandled(snapshot: Snapshot, subscription: SubscriptionDetails): number {
   const { lastSent, unacked, handledUpTo = lastSent - unacked } = subscription;
   const reported = findReported(snapshot, subscription).map(({ sequence }) => sequence);
   return Math.min((unacked > 0 ? handledUpTo : lastSent) + 1, ...reported);

@@ -1,7 +1,7 @@
 import { deadLetterCommand } from '../../core/errors/shell-command.js';
 import type { RetryRecord } from '../../core/driver/waiting-stream.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { stallLimitMs } from '../../core/reports/problems.js';
 import { formatAge, formatCount } from '../../core/util/format.js';
 import { inParallel } from '../../core/util/in-parallel.js';
@@ -62,7 +62,7 @@ export class CrashLoopMonitor {
   private async examine(
     { instances = [], reportedAtMs = Date.now() }: Snapshot,
     channel: ChannelInfo,
-    subscription: SubscriptionFacts,
+    subscription: SubscriptionDetails,
   ): Promise<Candidate | undefined> {
     const { handledUpTo: ackFloor = 0, deliveries = 0 } = subscription;
     const earlier = this.candidates.get(toKey(subscription));
@@ -82,7 +82,7 @@ export class CrashLoopMonitor {
 
   private async readOldestUnacked(
     { subject, stream = '' }: ChannelInfo,
-    { handledUpTo = 0, lastSent, startedAt }: SubscriptionFacts,
+    { handledUpTo = 0, lastSent, startedAt }: SubscriptionDetails,
   ): Promise<Candidate['event'] | undefined> {
     // The ack floor is 0 until the first event is acked, wherever the consumer has started.
     const start = handledUpTo > 0 ? { sequence: handledUpTo + 1 } : startedAt;
@@ -117,8 +117,9 @@ export class CrashLoopMonitor {
 interface Candidate {
   readonly event: Omit<UnclaimedEvent, 'isCrashLoop'>;
   readonly ackFloor: number;
-  /** When no instance accounted for it first, and the consumer's deliveries by then. */
+  /** When the event was first seen unclaimed. */
   readonly sinceMs: number;
+  /** The consumer's delivery count at that time. */
   readonly deliveries: number;
   /** Set while a retry record accounts for it. */
   readonly retryAtMs: number | undefined;
@@ -128,7 +129,7 @@ const maxReadMs = 2_000;
 const restartMs = 3_000;
 
 /** Instances do not list the events that `perKey` has sent back, or that wait for the event store. */
-function mayHaveUnclaimed(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+function mayHaveUnclaimed(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   const { redelivered = 0, unacked } = subscription;
   if (redelivered === 0 || unacked === 0 || isInternal(subscription) || isPaused(snapshot, subscription)) return false;
   const hasOutage = listInstances(snapshot, subscription).some(({ problems = [] }) =>
@@ -141,7 +142,7 @@ function mayHaveUnclaimed(snapshot: Snapshot, subscription: SubscriptionFacts): 
  * A service in a crash loop has a new instance, or none. Other clients never reply and would announce no crash, so
  * a service without an instance must have a control channel.
  */
-function isWorthWatching(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+function isWorthWatching(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   if (subscription.isOffline) return false;
   const instances = listInstances(snapshot, subscription);
   const maxUptimeMs = stallLimitMs(getAckWaitMs(subscription)) * 2;
@@ -152,16 +153,16 @@ function isWorthWatching(snapshot: Snapshot, subscription: SubscriptionFacts): b
 
 function listInstances(
   { instances = [] }: Snapshot,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
 ): NonNullable<Snapshot['instances']> {
   return instances.filter(({ services }) => services.includes(getServiceName(subscription)));
 }
 
-function getAckWaitMs({ readers }: SubscriptionFacts): number {
+function getAckWaitMs({ readers }: SubscriptionDetails): number {
   return readers[0]?.ackWaitMs ?? 0;
 }
 
-export function findCrashLoop(snapshot: Snapshot, subscription: SubscriptionFacts): Observation | undefined {
+export function findCrashLoop(snapshot: Snapshot, subscription: SubscriptionDetails): Observation | undefined {
   const event = snapshot.unclaimed?.get(toKey(subscription));
   if (event?.isCrashLoop !== true) return undefined;
   const { subject, sequence, storedAtMs } = event;
@@ -178,13 +179,13 @@ export function findCrashLoop(snapshot: Snapshot, subscription: SubscriptionFact
 }
 
 /** For a service that is down, whose next crash may be minutes away. Empty if no event is unclaimed. */
-export function adviseOnUnclaimed(snapshot: Snapshot, subscription: SubscriptionFacts): string {
+export function adviseOnUnclaimed(snapshot: Snapshot, subscription: SubscriptionDetails): string {
   const event = snapshot.unclaimed?.get(toKey(subscription));
   if (event === undefined) return '';
   return `if it crashes after each start, event ${event.sequence} may be the cause: ${toCommand(snapshot, subscription, event)}; `;
 }
 
-function toCommand(snapshot: Snapshot, subscription: SubscriptionFacts, { subject, sequence }: UnclaimedEvent): string {
+function toCommand(snapshot: Snapshot, subscription: SubscriptionDetails, { subject, sequence }: UnclaimedEvent): string {
   const { name, flags } = getAddress(snapshot, getServiceName(subscription), subject);
   return deadLetterCommand(subject, name, sequence, flags);
 }

@@ -1,7 +1,7 @@
 // What the doctor says about an event that fails or hangs.
 import { deadLetterCommand, formatShellOption } from '../../core/errors/shell-command.js';
 import type { FailingEvent } from '../../core/instances/instance-query.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatAge } from '../../core/util/format.js';
 import { findProblems } from './reported-problems.js';
 import { getAddress } from './snapshot.js';
@@ -38,7 +38,7 @@ export function adviseOnHanging({ timeoutMs }: FailingEvent): string {
 }
 
 /** Only the instance knows whether `dead-letters add` can end the run, and says so in its health problem. */
-export function adviseOnStalledRun(snapshot: Snapshot, subscription: SubscriptionFacts, event: FailingEvent): Remedy {
+export function adviseOnStalledRun(snapshot: Snapshot, subscription: SubscriptionDetails, event: FailingEvent): Remedy {
   const { service, subject, sequence } = event;
   const advice = adviseOnHanging(event);
   const canSkip = findProblems(snapshot, subscription).some(

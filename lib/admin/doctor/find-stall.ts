@@ -1,5 +1,5 @@
 import { isAcked } from '../../core/reports/channel-info.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatCount } from '../../core/util/format.js';
 import { adviseOnFailure, adviseOnStalledRun, describeHanging, toEvent } from './event-advice.js';
 import { findReported } from './reported-events.js';
@@ -8,7 +8,7 @@ import type { Observation, Snapshot } from './snapshot.js';
 import { findThrottle, listThrottles } from './throttles.js';
 
 /** Why a subscription makes no progress, with the most specific cause that is known; `undefined` if it does. */
-export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): Observation | undefined {
+export function findStall(snapshot: Snapshot, subscription: SubscriptionDetails): Observation | undefined {
   const stall =
     findBlockingEvent(snapshot, subscription) ??
     findThrottle(snapshot, subscription, true) ??
@@ -19,7 +19,7 @@ export function findStall(snapshot: Snapshot, subscription: SubscriptionFacts): 
 }
 
 /** An instance names an event that hangs or keeps failing. */
-function findBlockingEvent(snapshot: Snapshot, subscription: SubscriptionFacts): Observation | undefined {
+function findBlockingEvent(snapshot: Snapshot, subscription: SubscriptionDetails): Observation | undefined {
   const blocking = findReported(snapshot, subscription).filter(({ isStalled }) => isStalled === true);
   const backlog = `with ${formatCount(subscription.total, 'event')} to handle`;
   const hanging = blocking.find(({ state }) => state === 'hanging');
@@ -38,7 +38,7 @@ function findBlockingEvent(snapshot: Snapshot, subscription: SubscriptionFacts):
 }
 
 /** An instance has a stall among its health problems. */
-function findStallInHealth(snapshot: Snapshot, subscription: SubscriptionFacts): Observation | undefined {
+function findStallInHealth(snapshot: Snapshot, subscription: SubscriptionDetails): Observation | undefined {
   const reported = findReported(snapshot, subscription);
   for (const stall of findProblems(snapshot, subscription).filter(isHandlerStall)) {
     const { sequence = 0 } = stall;
@@ -53,7 +53,7 @@ function findStallInHealth(snapshot: Snapshot, subscription: SubscriptionFacts):
 }
 
 /** No instance reports, but the broker shows that the subscription is blocked. */
-function findStallOnBroker({ stuck }: Snapshot, subscription: SubscriptionFacts): Observation | undefined {
+function findStallOnBroker({ stuck }: Snapshot, subscription: SubscriptionDetails): Observation | undefined {
   if (stuck?.has(subscription) !== true) return undefined;
   const { unacked } = subscription;
   return {

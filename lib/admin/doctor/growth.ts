@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { ignoreUnavailable } from '../shared/session.js';
@@ -72,4 +72,4 @@ interface Sample {
 const windowMs = 60_000;
 const minLagMs = 10_000;
 
-const takeSample = ({ total }: SubscriptionFacts): Sample => ({ atMs: performance.now(), total });
+const takeSample = ({ total }: SubscriptionDetails): Sample => ({ atMs: performance.now(), total });

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { stallLimitMs } from '../../core/reports/problems.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
@@ -17,7 +17,7 @@ export class ProgressMonitor {
   constructor(private readonly observeMs = 3_000) {}
 
   /** Returns the blocked subscriptions that do not move while they are observed. */
-  async findStuck(source: ChannelSource, subscriptions: readonly SubscriptionFacts[]): Promise<Set<SubscriptionFacts>> {
+  async findStuck(source: ChannelSource, subscriptions: readonly SubscriptionDetails[]): Promise<Set<SubscriptionDetails>> {
     const stuck = new Set(subscriptions.filter(isBlocked));
     const now = performance.now();
     this.positions = new Map(
@@ -27,7 +27,7 @@ export class ProgressMonitor {
         return [toKey(one), known?.position === position ? known : { position, sinceMs: now }];
       }),
     );
-    const isUndecided = (one: SubscriptionFacts): boolean =>
+    const isUndecided = (one: SubscriptionDetails): boolean =>
       performance.now() - (this.positions.get(toKey(one))?.sinceMs ?? now) < this.observeMs;
     for (let open = [...stuck].filter(isUndecided); open.length > 0; open = [...stuck].filter(isUndecided)) {
       await sleep(this.observeMs / 6);
@@ -43,7 +43,7 @@ export class ProgressMonitor {
 }
 
 /** A full window alone is normal for a service that is catching up, and a queue group on JetStream has no window. */
-function isBlocked(subscription: SubscriptionFacts): boolean {
+function isBlocked(subscription: SubscriptionDetails): boolean {
   const { isStalled, isOffline, pausedUntil, behind, redelivered = 0, sinceAckMs = Infinity, readers } = subscription;
   if (isOffline || pausedUntil !== undefined) return false;
   const limitMs = stallLimitMs(Math.max(...readers.map(({ ackWaitMs }) => ackWaitMs)));
@@ -51,6 +51,6 @@ function isBlocked(subscription: SubscriptionFacts): boolean {
 }
 
 /** JetStream also sends new events when an ack wait expires, so only acks count there. */
-function toPosition({ handledUpTo, lastSent, unacked }: SubscriptionFacts): string {
+function toPosition({ handledUpTo, lastSent, unacked }: SubscriptionDetails): string {
   return handledUpTo === undefined ? `${lastSent}/${unacked}` : String(handledUpTo);
 }

@@ -2,7 +2,7 @@ import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import { covers, overlaps } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatCount, formatGroup } from '../../core/util/format.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { RedeliveryList, RedeliveryQuery } from '../api/retries.js';
@@ -79,7 +79,7 @@ async function hasRetryRecord(reports: FailureReports, event: FailingEvent): Pro
 
 function describeUnlisted(
   reports: FailureReports,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
   events: readonly FailingEvent[],
 ): string | undefined {
   const recorded = reports.retries?.get(toKey(subscription))?.count ?? 0;

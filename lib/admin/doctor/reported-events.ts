@@ -1,7 +1,7 @@
 // Matches the failing events that instances report with the server's subscriptions and retry records.
 import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
@@ -16,11 +16,11 @@ export interface FailureReports extends Pick<Snapshot, 'failing' | 'instances' |
 }
 
 /** The events of a subscription that instances report. An instance does not learn that another has handled one since. */
-export function findReported({ failing = [] }: FailureReports, subscription: SubscriptionFacts): FailingEvent[] {
+export function findReported({ failing = [] }: FailureReports, subscription: SubscriptionDetails): FailingEvent[] {
   return failing.filter((event) => isSubscriptionFor(subscription, event) && !isAcked(subscription, event.sequence));
 }
 
-export function findSubscriptions({ channels }: FailureReports, event: FailingEvent): SubscriptionFacts[] {
+export function findSubscriptions({ channels }: FailureReports, event: FailingEvent): SubscriptionDetails[] {
   return channels.flatMap(({ subscriptions }) =>
     subscriptions.filter((subscription) => isSubscriptionFor(subscription, event)),
   );
@@ -31,7 +31,7 @@ export function isEventAcked(snapshot: FailureReports, event: FailingEvent): boo
   return own.length > 0 && own.every((subscription) => isAcked(subscription, event.sequence));
 }
 
-export function isSubscriptionFor(subscription: SubscriptionFacts, event: FailingEvent): boolean {
+export function isSubscriptionFor(subscription: SubscriptionDetails, event: FailingEvent): boolean {
   const filter = subscription.pattern ?? subscription.subject;
   return getServiceName(subscription) === event.service && filter === (event.pattern ?? event.subject);
 }
@@ -45,14 +45,14 @@ export function isInLongBackoff({ hasRecord, retryInMs = 0 }: Pick<FailingEvent,
  * The unacked events that have failed. Retry records give the exact number. Without them it is the sum over the instances,
  * which list only some of their events.
  */
-export function countFailing(snapshot: FailureReports, subscription: SubscriptionFacts): number {
+export function countFailing(snapshot: FailureReports, subscription: SubscriptionDetails): number {
   const listed = findReported(snapshot, subscription);
   const recorded = snapshot.retries?.get(toKey(subscription))?.count ?? 0;
   const counted = recorded > 0 || listed.length === 0 ? recorded : sumFailing(snapshot, subscription);
   return Math.min(subscription.unacked, Math.max(listed.length, counted));
 }
 
-function sumFailing({ instances = [] }: Pick<Snapshot, 'instances'>, subscription: SubscriptionFacts): number {
+function sumFailing({ instances = [] }: Pick<Snapshot, 'instances'>, subscription: SubscriptionDetails): number {
   return instances.reduce((sum, instance) => sum + (findHandler(instance, subscription)?.failing ?? 0), 0);
 }
 

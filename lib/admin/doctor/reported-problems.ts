@@ -2,7 +2,7 @@ import type { ReportedProblem } from '../../core/instances/reported-problem.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { describeRemedy } from '../../core/reports/problems.js';
 import { filterByOwner } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
@@ -29,7 +29,7 @@ export function checkHealth(snapshot: Snapshot): Observation[] {
 /** The problems that instances report about one subscription. */
 export function findProblems(
   { instances = [] }: Pick<Snapshot, 'instances'>,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
 ): ReportedProblem[] {
   return filterByOwner(instances, subscription)
     .flatMap(({ problems = [] }) => problems)
@@ -40,7 +40,7 @@ export function findProblems(
  * A lower bound of the events that a subscription has lost. The broker shows a loss only until the service reads past it,
  * and several instances report the same one.
  */
-export function countLost(snapshot: Pick<Snapshot, 'instances'>, subscription: SubscriptionFacts): number {
+export function countLost(snapshot: Pick<Snapshot, 'instances'>, subscription: SubscriptionDetails): number {
   const reported = findProblems(snapshot, subscription).map(({ kind, count = 0 }) =>
     kind === 'lost-events' ? count : 0,
   );

@@ -1,6 +1,6 @@
 import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { lossRemedy } from '../../core/reports/lost-events.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
@@ -581,7 +581,7 @@ function checkDelayed(wanted: DelayedEventsProblem['kind']): Rule['check'] {
 }
 
 type SubscriptionCheck = (
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
   channel: LimitedChannel,
   service: string,
   snapshot: Snapshot,
@@ -599,26 +599,26 @@ function perSubscription(check: SubscriptionCheck): Rule['check'] {
 }
 
 /** True for an offline durable with a backlog, unless a running service has paused the subject. */
-function isAbandoned(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+function isAbandoned(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   const { isDurable, isOffline, total } = subscription;
   const isHeld = findPause(snapshot, subscription)?.isHeld === true || isPausedInInstance(snapshot, subscription);
   return isDurable && isOffline && total > 0 && !isHeld;
 }
 
-function isIdleOffline(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+function isIdleOffline(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   const { isOffline, total } = subscription;
   return isOffline && total === 0 && !isInternal(subscription) && !isPaused(snapshot, subscription);
 }
 
 /** If another service publishes the due times, a backlog builds up instead, which `offline` reports. */
-function findMissedRun(snapshot: Snapshot, subscription: SubscriptionFacts): string | undefined {
+function findMissedRun(snapshot: Snapshot, subscription: SubscriptionDetails): string | undefined {
   const dueAt = snapshot.schedules?.get(toKey(subscription))?.nextDueAt ?? '';
   const isMissed = isIdleOffline(snapshot, subscription) && Date.parse(dueAt) < (snapshot.reportedAtMs ?? Date.now());
   return isMissed ? dueAt : undefined;
 }
 
 /** The handler may also belong to a deployment of the service that is down, so the rule keeps its severity. */
-function describeLeftover(snapshot: Snapshot, subscription: SubscriptionFacts): Observation {
+function describeLeftover(snapshot: Snapshot, subscription: SubscriptionDetails): Observation {
   const { typedFlags = [] } = snapshot;
   const { subject, durableName = '', total } = subscription;
   const flags = [formatShellOption('channel', subject), ...typedFlags];
@@ -640,7 +640,7 @@ function describeLeftover(snapshot: Snapshot, subscription: SubscriptionFacts): 
 }
 
 /** `forget` rejects a whole service while it reads anything. */
-function adviseOnOffline(snapshot: Snapshot, subscription: SubscriptionFacts, channel: ChannelInfo): string {
+function adviseOnOffline(snapshot: Snapshot, subscription: SubscriptionDetails, channel: ChannelInfo): string {
   const { channels, typedFlags = [] } = snapshot;
   const service = getServiceName(subscription);
   const isReadByService = ({ subscriptions }: ChannelInfo): boolean =>

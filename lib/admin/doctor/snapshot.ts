@@ -4,7 +4,7 @@ import type { FailingEvent, ReportedHandler, RunningInstance } from '../../core/
 import type { StanPause } from '../../core/instances/pauses.js';
 import type { GroupAddress } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import type { OutboxStats } from '../../core/store/outbox-store.js';
 import type { ParkedEntity } from '../../core/store/store-admin.js';
@@ -49,7 +49,7 @@ export interface Snapshot {
   readonly unclaimed?: ReadonlyMap<string, UnclaimedEvent> | undefined;
   readonly reportedAtMs?: number | undefined;
   /** Subscriptions whose instances do not report, and that the broker shows as blocked and not moving. */
-  readonly stuck?: ReadonlySet<SubscriptionFacts> | undefined;
+  readonly stuck?: ReadonlySet<SubscriptionDetails> | undefined;
   readonly delayed?: readonly DelayedEventsProblem[] | undefined;
   readonly delayedStream?: DelayedStream | undefined;
   readonly outboxes?: readonly OutboxSnapshot[] | undefined;
@@ -126,20 +126,20 @@ export function getAddress(snapshot: Snapshot, group: string, subject: string): 
   return { name, flags: [...flags, ...(snapshot.typedFlags ?? [])] };
 }
 
-export function findPause({ pauses }: Snapshot, subscription: SubscriptionFacts): StoredPause | undefined {
+export function findPause({ pauses }: Snapshot, subscription: SubscriptionDetails): StoredPause | undefined {
   return pauses.get(getServiceName(subscription))?.find(({ subject }) => subject === subscription.subject);
 }
 
-export function isPaused(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+export function isPaused(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   return isPausedInBroker(snapshot, subscription) || isPausedInInstance(snapshot, subscription);
 }
 
 /** On the consumer or on a control channel, where `resume` can end the pause. */
-export function isPausedInBroker(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+export function isPausedInBroker(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   return subscription.pausedUntil !== undefined || findPause(snapshot, subscription)?.isHeld === true;
 }
 
-export function isPausedInInstance({ instances = [] }: Snapshot, subscription: SubscriptionFacts): boolean {
+export function isPausedInInstance({ instances = [] }: Snapshot, subscription: SubscriptionDetails): boolean {
   const owners = subscription.isOffline ? filterByOwner(instances, subscription) : [];
   return owners.some((instance) => findHandler(instance, subscription)?.isPaused === true);
 }
@@ -147,7 +147,7 @@ export function isPausedInInstance({ instances = [] }: Snapshot, subscription: S
 /** Outside a queue group, a subscription belongs to one instance. A durable may keep the id of an earlier one. */
 export function filterByOwner(
   instances: readonly RunningInstance[],
-  { clientId, isOffline }: SubscriptionFacts,
+  { clientId, isOffline }: SubscriptionDetails,
 ): readonly RunningInstance[] {
   const own = instances.filter((instance) => instance.clientId === clientId);
   return clientId !== undefined && (own.length > 0 || isOffline) ? own : instances;
@@ -155,7 +155,7 @@ export function filterByOwner(
 
 export function findHandler(
   { handlers = [] }: RunningInstance,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
 ): ReportedHandler | undefined {
   return handlers.find(
     ({ service, subject }) => subject === subscription.subject && service === getServiceName(subscription),
@@ -166,7 +166,7 @@ export function findHandler(
  * Whether an offline durable belongs to a running service that has no handler for it. Without a queue group, the durable
  * of a stopped instance is offline beside those of the others, which is not that case.
  */
-export function isLeftover(snapshot: Snapshot, subscription: SubscriptionFacts): boolean {
+export function isLeftover(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
   if (!subscription.isOffline || !subscription.isDurable) return false;
   const { channels, instances = [] } = snapshot;
   const group = getServiceName(subscription);
@@ -189,14 +189,14 @@ export function isLeftover(snapshot: Snapshot, subscription: SubscriptionFacts):
 }
 
 /** With `perKey`, an instance receives every event and naks the excess, so its backlog is unacked instead of unsent. */
-export function hasUnackedBacklog(subscription: SubscriptionFacts, instances: Snapshot['instances'] = []): boolean {
+export function hasUnackedBacklog(subscription: SubscriptionDetails, instances: Snapshot['instances'] = []): boolean {
   return filterByOwner(instances, subscription).some(
     (instance) => findHandler(instance, subscription)?.isOverflowing === true,
   );
 }
 
 /** Identifies a subscription from one snapshot to the next. */
-export function toKey(subscription: SubscriptionFacts): string {
+export function toKey(subscription: SubscriptionDetails): string {
   const { subject, durableName, clientId } = subscription;
   return JSON.stringify([subject, getServiceName(subscription), durableName, clientId]);
 }

@@ -1,7 +1,7 @@
 import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type {
@@ -84,9 +84,9 @@ export async function describeSubscriptions(
 
 /** JetStream shows no reader while an instance is too busy to pull, but that instance still replies. */
 export function correctOffline(
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
   running: Snapshot['instances'] = [],
-): SubscriptionFacts {
+): SubscriptionDetails {
   const { isOffline, unacked, deliveries } = subscription;
   if (!isOffline || deliveries === undefined) return subscription;
   const isRead = filterByOwner(running, subscription).some((one) => {
@@ -99,7 +99,7 @@ export function correctOffline(
 
 /** JetStream does not count members, so the instances that have replied are counted. */
 export function toServiceLag(
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
   running: Snapshot['instances'],
   directory: ServiceDirectory,
 ): ServiceLag {
@@ -112,7 +112,7 @@ export function toServiceLag(
   return { subject, service, ...owner, behind, unacked, members, offline, lost };
 }
 
-function listInstances(subscription: SubscriptionFacts, running: Snapshot['instances'] = []): SubscriptionInstance[] {
+function listInstances(subscription: SubscriptionDetails, running: Snapshot['instances'] = []): SubscriptionInstance[] {
   return filterByOwner(running, subscription).flatMap((instance) => {
     const { clientId = '' } = instance;
     const own = findHandler(instance, subscription);
@@ -135,7 +135,7 @@ export function toFailingEventInfo(
 const worstFirst: readonly SubscriptionState[] = ['losing', 'stalled', 'offline', 'failing', 'paused', 'behind', 'ok'];
 const maxDatedRows = 20;
 
-function getState(snapshot: Snapshot, subscription: SubscriptionFacts, failing: number): SubscriptionState {
+function getState(snapshot: Snapshot, subscription: SubscriptionDetails, failing: number): SubscriptionState {
   const { lost, isOffline, behind } = subscription;
   if (lost > 0) return 'losing';
   if (isPaused(snapshot, subscription)) return 'paused';

@@ -6,7 +6,7 @@ import { AdminError } from '../../core/errors/admin.js';
 import { activePauses, findGroupPause } from '../../core/instances/pauses.js';
 import { getSchedulesSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, ChannelLimitInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelLimitInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
@@ -114,7 +114,7 @@ export async function readSchedulesOfOffline(
   const readLast = async (subject: string): Promise<LastEvent | undefined> =>
     filled.has(subject) ? driver.readLast(subject, readTimeouts.emptyAfterMs) : undefined;
   const found = new Map<string, CronInfo>();
-  const read = async (subscription: SubscriptionFacts): Promise<void> => {
+  const read = async (subscription: SubscriptionDetails): Promise<void> => {
     const [list, last] = await Promise.all(
       [getSchedulesSubject(getServiceName(subscription)), subscription.subject].map(readLast),
     );
@@ -135,7 +135,7 @@ export async function readSchedulesOfOffline(
   return found;
 }
 
-function listOffline(channels: readonly ChannelInfo[]): SubscriptionFacts[] {
+function listOffline(channels: readonly ChannelInfo[]): SubscriptionDetails[] {
   return channels
     .flatMap(({ subscriptions }) => subscriptions)
     .filter((one) => one.isDurable && one.isOffline && !isInternal(one));

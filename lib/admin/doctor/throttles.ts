@@ -1,14 +1,14 @@
 import { resumeCommand } from '../../core/errors/shell-command.js';
 import type { ReportedThrottle } from '../../core/instances/instance-query.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatCount } from '../../core/util/format.js';
 import { formatTime } from '../shared/format.js';
 import { filterByOwner, findHandler, getAddress } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** The throttles that instances report for a subscription, the longest first. */
-export function listThrottles({ instances = [] }: Snapshot, subscription: SubscriptionFacts): ReportedThrottle[] {
+export function listThrottles({ instances = [] }: Snapshot, subscription: SubscriptionDetails): ReportedThrottle[] {
   return filterByOwner(instances, subscription)
     .flatMap((instance) => findHandler(instance, subscription)?.throttle ?? [])
     .sort((one, other) => other.leftMs - one.leftMs);
@@ -17,7 +17,7 @@ export function listThrottles({ instances = [] }: Snapshot, subscription: Subscr
 /** @param isStalled - whether to describe throttles that amount to a stall, or those that do not */
 export function findThrottle(
   snapshot: Snapshot,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
   isStalled: boolean,
 ): Observation | undefined {
   const throttles = listThrottles(snapshot, subscription);

@@ -1,6 +1,6 @@
 import type { FailingEvent, ReportedHandler } from '../../core/instances/instance-query.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { isSubscriptionFor } from '../doctor/reported-events.js';
 import { toKey } from '../doctor/snapshot.js';
@@ -14,7 +14,7 @@ import { countRetries } from '../waiting/retry-counts.js';
 export type DeliveryState = 'acked' | Pick<FailingEvent, 'state' | 'deliveries' | 'error' | 'hasRecord' | 'retryInMs'>;
 
 /** For each subscription, by sequence. An event whose state is unknown is left out. */
-export type DeliveryStates = ReadonlyMap<SubscriptionFacts, ReadonlyMap<number, DeliveryState>>;
+export type DeliveryStates = ReadonlyMap<SubscriptionDetails, ReadonlyMap<number, DeliveryState>>;
 
 /**
  * Finds out what became of the events above the ack floor, about which the broker only says how many are unacked. Such
@@ -26,7 +26,7 @@ export async function readDeliveryStates(
   events: readonly StoredMessage[],
 ): Promise<DeliveryStates> {
   const { subject, subscriptions } = channel;
-  const isOpen = (one: SubscriptionFacts, { sequence }: StoredMessage): boolean =>
+  const isOpen = (one: SubscriptionDetails, { sequence }: StoredMessage): boolean =>
     sequence <= one.lastSent && !isAcked(one, sequence);
   const open = events.filter((event) => subscriptions.some((one) => isOpen(one, event))).slice(0, maxQueriedEvents);
   // Waiting for the replies takes a second.
@@ -49,7 +49,7 @@ const maxQueriedEvents = 1_000;
 async function readStates(
   { session }: AdminContext,
   channel: ChannelInfo,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
   events: readonly StoredMessage[],
   reports: InstanceReports,
 ): Promise<Map<number, DeliveryState>> {
@@ -78,7 +78,7 @@ async function readStates(
 }
 
 /** Without a queue group, every instance gets the event, and only one of them has this subscription. */
-function findHandlers({ instances }: InstanceReports, subscription: SubscriptionFacts): ReportedHandler[] {
+function findHandlers({ instances }: InstanceReports, subscription: SubscriptionDetails): ReportedHandler[] {
   const { subject, pattern = subject, clientId } = subscription;
   return instances
     .filter((instance) => instance.clientId === (clientId ?? instance.clientId))

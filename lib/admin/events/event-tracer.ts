@@ -11,7 +11,7 @@ import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import { getServiceName, isAcked, ownSubscriptions } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '../api/events.js';
 import { toCause } from '../dead-letters/dead-letter-entry.js';
@@ -128,7 +128,7 @@ export class EventTracer {
   }
 
   private async describeAt(
-    subscription: SubscriptionFacts,
+    subscription: SubscriptionDetails,
     event: StoredMessage,
     dead: readonly FoundDeadLetter[],
   ): Promise<EventAtService> {
@@ -152,7 +152,7 @@ export class EventTracer {
 
   /** The broker reports the last sequence sent and the number of unacked events. STAN does not report which are unacked. */
   private async getState(
-    subscription: SubscriptionFacts,
+    subscription: SubscriptionDetails,
     event: StoredMessage,
     dead: readonly FoundDeadLetter[],
   ): Promise<EventState> {
@@ -169,7 +169,7 @@ export class EventTracer {
   }
 
   private async isReplayHandled(
-    subscription: SubscriptionFacts,
+    subscription: SubscriptionDetails,
     event: StoredMessage,
     { queue, done }: FoundDeadLetter,
   ): Promise<boolean> {
@@ -242,13 +242,13 @@ function toEventDeadLetter({ queue, sequence, deadLetter, done }: FoundDeadLette
 }
 
 /** A service may have several handlers for a subject. Dead letters of earlier releases name only the service. */
-function isFrom(deadLetter: DeadLetter, one: SubscriptionFacts): boolean {
+function isFrom(deadLetter: DeadLetter, one: SubscriptionDetails): boolean {
   if (deadLetter.service !== getServiceName(one)) return false;
   const { subscription } = deadLetter;
   return subscription === undefined || (isFromSubscription(deadLetter, one) && subscription.pattern === one.pattern);
 }
 
-function isBeforeStart({ startedAt }: SubscriptionFacts, { sequence, storedAt }: StoredMessage): boolean {
+function isBeforeStart({ startedAt }: SubscriptionDetails, { sequence, storedAt }: StoredMessage): boolean {
   if (startedAt === undefined) return false;
   return 'sequence' in startedAt ? sequence < startedAt.sequence : storedAt.getTime() < startedAt.timeMs;
 }

@@ -12,7 +12,7 @@ import {
 } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import { findServicePattern } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { ActionResult } from '../api/common.js';
 import type { PauseRequest, ResumeRequest } from '../api/overview.js';
 import { findTarget, listSubscriptions } from './find-target.js';
@@ -157,7 +157,7 @@ async function prepare(context: AdminContext, { service, subject, control }: Res
   return { ...change, group: choosePauseGroup(target, paused), stored: { channel, paused } };
 }
 
-/** A service that runs only earlier releases pauses whole subjects, so that is what its list must say. */
+/** Releases before 0.5.0 cannot pause one group. If only those run, the whole subject is recorded as paused. */
 function choosePauseGroup(target: FoundTarget, paused: readonly StanPause[]): string | undefined {
   const { group, claims, others, instances } = target;
   if (group === undefined) return undefined;
@@ -197,7 +197,7 @@ function toResult({ warnings }: Change): ActionResult {
 }
 
 /** Running members that do not subscribe to the control channel. STAN only. */
-function findUncontrolledMembers(control: ChannelInfo, subscriptions: readonly SubscriptionFacts[]): string[] {
+function findUncontrolledMembers(control: ChannelInfo, subscriptions: readonly SubscriptionDetails[]): string[] {
   const followers = new Set(control.subscriptions.map(({ clientId }) => clientId));
   const members = subscriptions.flatMap(({ readers }) => readers).filter(({ isOffline }) => !isOffline);
   return [...new Set(members.map(({ clientId }) => clientId))].filter((clientId) => !followers.has(clientId));

@@ -1,7 +1,7 @@
 import type { RunningInstance } from '../../core/instances/instance-query.js';
 import { getControlSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { isFollowed } from './control-channel.js';
 import type { AdminContext } from '../shared/context.js';
 import { ignoreUnavailable } from '../shared/session.js';
@@ -36,7 +36,7 @@ export async function findTarget(context: AdminContext, name: string, query: Tar
 }
 
 /** The target's subscriptions to exactly the subject of a channel. */
-export function listSubscriptions(channel: ChannelInfo | undefined, { includes }: Target): SubscriptionFacts[] {
+export function listSubscriptions(channel: ChannelInfo | undefined, { includes }: Target): SubscriptionDetails[] {
   return (
     channel?.subscriptions.filter((one) => one.pattern === undefined && includes(getServiceName(one), one.subject)) ??
     []

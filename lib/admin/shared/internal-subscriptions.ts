@@ -1,11 +1,11 @@
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { getControlSubject } from '../../core/options/service.js';
-import type { SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 
 /** The start of the client ids that the commands and `StanAdmin` generate. */
 export const toolPrefix = 'nestjs-stan-';
 
-export function isToolReader({ isDurable, clientId = '' }: SubscriptionFacts): boolean {
+export function isToolReader({ isDurable, clientId = '' }: SubscriptionDetails): boolean {
   return !isDurable && clientId.startsWith(toolPrefix);
 }
 
@@ -14,7 +14,7 @@ export function isControlSubject(subject: string): boolean {
 }
 
 /** True for a subscription that this package opens for itself. One that has replays to handle is worth showing. */
-export function isInternal(subscription: SubscriptionFacts): boolean {
+export function isInternal(subscription: SubscriptionDetails): boolean {
   const { subject, isDurable, total } = subscription;
   if (isToolReader(subscription) || (!isDurable && isControlSubject(subject))) return true;
   return total === 0 && replayedSubject(subject) !== undefined;

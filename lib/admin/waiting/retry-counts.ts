@@ -1,6 +1,6 @@
 import type { RetryRecord, StoredRetry } from '../../core/driver/waiting-stream.js';
 import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { Session } from '../shared/session.js';
 
 export interface SubscriptionRetries {
@@ -19,7 +19,7 @@ export interface SubscriptionRetries {
 export async function countRetries(
   session: Session,
   { stream }: Pick<ChannelInfo, 'stream'>,
-  subscription: SubscriptionFacts,
+  subscription: SubscriptionDetails,
 ): Promise<SubscriptionRetries | undefined> {
   const name = subscription.readers[0]?.inbox;
   if (stream === undefined || name === undefined || subscription.unacked === 0) return undefined;

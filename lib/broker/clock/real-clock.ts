@@ -2,7 +2,7 @@ import { nsPerMs } from '../../core/util/clock.js';
 import { attempt } from './clock.js';
 import type { Clock, ClockTimer } from './clock.js';
 
-/** Node fires a longer delay immediately, so longer timers are re-armed in steps. */
+/** Node fires a timer above 2³¹−1 ms immediately, so longer timers are re-armed in steps. */
 const longestDelayMs = 2_147_483_647;
 const toleratedDriftMs = 50;
 

@@ -27,7 +27,7 @@ export class EventFeed {
 }
 
 /** Identifies the subscription that an event refers to. @publicApi */
-export interface SubscriptionFacts {
+export interface BrokerSubscriptionInfo {
   readonly channel: string;
   readonly clientId: string;
   readonly subscriptionId: number;
@@ -63,16 +63,16 @@ export type BrokerEvent =
       readonly reply: string;
     }
   | { readonly type: 'publishRefused'; readonly channel: string; readonly clientId: string; readonly error: string }
-  | ({ readonly type: 'subscribed'; readonly resumed: boolean } & SubscriptionFacts)
+  | ({ readonly type: 'subscribed'; readonly resumed: boolean } & BrokerSubscriptionInfo)
   | { readonly type: 'subscribeRefused'; readonly channel: string; readonly clientId: string; readonly error: string }
-  | ({ readonly type: 'subscriptionClosed' | 'unsubscribed' } & SubscriptionFacts)
+  | ({ readonly type: 'subscriptionClosed' | 'unsubscribed' } & BrokerSubscriptionInfo)
   | ({
       readonly type: 'delivered';
       readonly sequence: number;
       /** 0 for a first delivery. */
       readonly redeliveryCount: number;
-    } & SubscriptionFacts)
-  | ({ readonly type: 'acked'; readonly sequence: number } & SubscriptionFacts);
+    } & BrokerSubscriptionInfo)
+  | ({ readonly type: 'acked'; readonly sequence: number } & BrokerSubscriptionInfo);
 
 /** @publicApi */
 export type BrokerEventListener = (event: BrokerEvent) => void;

@@ -1,6 +1,6 @@
 import { randomId } from '../base/strings.js';
 import type { Clock } from '../clock/clock.js';
-import type { EventFeed, SubscriptionFacts } from '../events/broker-events.js';
+import type { EventFeed, BrokerSubscriptionInfo } from '../events/broker-events.js';
 import type { FaultPlan } from '../faults/fault-plan.js';
 import type { FaultPoint } from '../faults/fault-point.js';
 import type { Bus, BusMessage, BusSubscription } from '../nats/bus.js';
@@ -239,7 +239,7 @@ function serverSubscription(subject: string, deliver: (message: BusMessage) => v
   return { subject, queue: undefined, owner: undefined, deliver };
 }
 
-function describeSubscription({ name, config }: Consumer, channel: string, clientId: string): SubscriptionFacts {
+function describeSubscription({ name, config }: Consumer, channel: string, clientId: string): BrokerSubscriptionInfo {
   const { [metadataKeys.group]: group = '', [metadataKeys.durable]: durable = '' } = config.metadata ?? {};
   const isOurs = config.metadata?.[metadataKeys.client] !== undefined;
   const queueGroup = durable === '' ? group : `${durable}:${group}`;

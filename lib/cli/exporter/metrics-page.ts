@@ -1,6 +1,6 @@
 import { doctorRules } from '../../admin/doctor/rules.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { LostEvents } from '../../core/reports/lost-events.js';
 import type { Serverz } from '../../stan-monitoring/index.js';
 import type { DoctorResult } from './doctor-poll.js';
@@ -38,7 +38,7 @@ export class MetricsPage {
       [{}, this.unavailableCount],
     ]);
     const durables = listDurables(channels);
-    const perDurable = (name: string, help: string, value: (one: SubscriptionFacts) => number): void =>
+    const perDurable = (name: string, help: string, value: (one: SubscriptionDetails) => number): void =>
       text.add(
         name,
         'gauge',
@@ -65,7 +65,7 @@ export class MetricsPage {
   }
 
   /** A new series starts at 0, because `increase()` needs two samples. */
-  private getLostCount(one: SubscriptionFacts): number {
+  private getLostCount(one: SubscriptionDetails): number {
     const key = toSeriesKey(one);
     if (this.shown.has(key)) return this.lostCounts.get(key) ?? 0;
     this.shown.add(key);
@@ -97,8 +97,8 @@ function escapeLabel(text: string): string {
 }
 
 /** If two clients have durables with the same name, the series shows the one with the larger lag. */
-function listDurables(channels: readonly ChannelInfo[]): SubscriptionFacts[] {
-  const found = new Map<string, SubscriptionFacts>();
+function listDurables(channels: readonly ChannelInfo[]): SubscriptionDetails[] {
+  const found = new Map<string, SubscriptionDetails>();
   for (const one of channels.flatMap(({ subscriptions }) => subscriptions)) {
     if (!one.isDurable && one.queueGroup === undefined) continue;
     const known = found.get(toSeriesKey(one));
@@ -122,7 +122,7 @@ function toSeriesKey(identity: Identity): string {
 }
 
 /** A pause closes the subscription, so only `doctor` can tell it from a service that is down. */
-function createPauseCheck(doctor: DoctorResult | undefined): (one: SubscriptionFacts) => boolean {
+function createPauseCheck(doctor: DoctorResult | undefined): (one: SubscriptionDetails) => boolean {
   const rows = doctor?.subscriptions.filter(
     ({ state, pause }) => state === 'paused' || (state === 'losing' && pause !== undefined),
   );

@@ -128,7 +128,7 @@ export function toDuration(text: string): number {
   return ms;
 }
 
-/** Parses a duration for a timer. Node fires a longer timer immediately. */
+/** Parses a duration for a timer. Node fires a timer above 2³¹−1 ms immediately. */
 export function toInterval(text: string): number {
   const ms = toDuration(text);
   if (ms > maxTimerMs) throw new InvalidArgumentError('Expected 24 days at most.');

@@ -82,7 +82,7 @@ export class InvalidSubjectError extends StanError {
  * The two handlers (`Class.method`) and what they share.
  * @publicApi
  */
-export interface HandlerConflictFacts {
+export interface HandlerConflictDetails {
   readonly firstHandler: string;
   readonly secondHandler: string;
   readonly subject: string;
@@ -103,8 +103,8 @@ export class HandlerConflictError extends StanError {
   readonly queueGroup: string | undefined;
   readonly durableName: string | undefined;
 
-  constructor(facts: HandlerConflictFacts, options?: ErrorOptions) {
-    const { firstHandler, secondHandler, subject, queueGroup, durableName } = facts;
+  constructor(details: HandlerConflictDetails, options?: ErrorOptions) {
+    const { firstHandler, secondHandler, subject, queueGroup, durableName } = details;
     super(
       `${firstHandler} and ${secondHandler} both handle "${subject}" with queue group ${named(queueGroup)} and durable name ` +
         `${named(durableName)}: each event would reach only one of them; give one of them a queueGroup or durableName of its own`,
@@ -154,7 +154,7 @@ export class MessagePatternUnsupportedError extends StanError {
  * Details of an incompatible dependency.
  * @publicApi
  */
-export interface IncompatibleDependencyFacts {
+export interface IncompatibleDependencyDetails {
   /** The package, e.g. `nats`. */
   readonly dependency: string;
   /** The installed version; `undefined` if it could not be read, e.g. in a bundled application. */
@@ -179,7 +179,7 @@ interface IncompatibleDependencyOptions extends ErrorOptions {
  * otherwise it is thrown, or rejects `connect()`.
  * @publicApi
  */
-export class IncompatibleDependencyError extends StanError implements IncompatibleDependencyFacts {
+export class IncompatibleDependencyError extends StanError implements IncompatibleDependencyDetails {
   readonly code = 'STAN_INCOMPATIBLE_DEPENDENCY';
   readonly dependency: string;
   readonly version: string | undefined;
@@ -187,8 +187,8 @@ export class IncompatibleDependencyError extends StanError implements Incompatib
   readonly member: string;
   readonly expected: string;
 
-  constructor(facts: IncompatibleDependencyFacts, options: IncompatibleDependencyOptions = {}) {
-    const { dependency, version = '(unknown version)', testedVersion, member, expected } = facts;
+  constructor(details: IncompatibleDependencyDetails, options: IncompatibleDependencyOptions = {}) {
+    const { dependency, version = '(unknown version)', testedVersion, member, expected } = details;
     const { got, fallback, ...errorOptions } = options;
     const consequence = fallback === undefined ? '' : `${fallback}; `;
     super(
@@ -197,7 +197,7 @@ export class IncompatibleDependencyError extends StanError implements Incompatib
       errorOptions,
     );
     this.dependency = dependency;
-    this.version = facts.version;
+    this.version = details.version;
     this.testedVersion = testedVersion;
     this.member = member;
     this.expected = expected;

@@ -5,7 +5,7 @@ import { nearestName } from './nearest-name.js';
  * Details of a publish that timed out.
  * @publicApi
  */
-export interface PublishTimeoutFacts {
+export interface PublishTimeoutDetails {
   readonly subject: string;
   readonly timeoutMs: number;
   readonly attempts: number;
@@ -27,8 +27,8 @@ export class PublishTimeoutError extends StanError {
   /** False if it certainly is not stored. */
   readonly mayBeStored: boolean;
 
-  constructor(facts: PublishTimeoutFacts, options?: ErrorOptions) {
-    const { subject, timeoutMs, attempts, mayBeStored } = facts;
+  constructor(details: PublishTimeoutDetails, options?: ErrorOptions) {
+    const { subject, timeoutMs, attempts, mayBeStored } = details;
     const advice = mayBeStored
       ? 'it may be stored, so publish it again only if its handlers tolerate duplicates'
       : 'it is not stored and can be published again';

@@ -45,7 +45,7 @@ export interface GateSetup {
   readonly clock: Clock;
   readonly problems: ProblemRegistry;
   readonly classifier: FailureClassifier;
-  readonly emit: (event: DeliveryEvent | CountingEvent) => void;
+  readonly emit: (event: DeliveryEvent | ParkingEvent) => void;
   readonly warn: (text: string) => void;
   readonly storeDeadLetter: (subject: string, deadLetter: DeadLetter) => Promise<void>;
   /** Undefined for a service without retry records. */
@@ -107,7 +107,7 @@ export interface GapOpenEvent {
  * Events about parking and version gaps.
  * @publicApi
  */
-export type CountingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
+export type ParkingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
 
 /** After this many attempts, a transaction conflict counts as a failure of the store. */
 const maxConflictAttempts = 6;

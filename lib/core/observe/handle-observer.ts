@@ -1,12 +1,12 @@
 import type { AfterFailure, DeliveryEvent } from '../delivery/delivery-event.js';
 import { handleChannel } from './telemetry.js';
 import type { SafeTelemetry } from './telemetry.js';
-import type { HandleAbout, HandleOutcome } from '../options/server-and-client.js';
+import type { HandleAttributes, HandleOutcome } from '../options/server-and-client.js';
 
 /** Reports the runs of one subscription's handlers to the diagnostics channel and to the telemetry of the options. */
 export class HandleObserver {
   /** Runs whose outcome is not known yet, by the sequence of their delivery. */
-  private readonly open = new Map<number, HandleAbout>();
+  private readonly open = new Map<number, HandleAttributes>();
 
   constructor(private readonly telemetry: SafeTelemetry | undefined) {}
 
@@ -21,7 +21,7 @@ export class HandleObserver {
   }
 
   /** Calls `run` once, immediately, and settles as it does. `sequence` is that of the delivery, for a replay too. */
-  observe(sequence: number, attributes: HandleAbout, run: () => Promise<void>): Promise<void> {
+  observe(sequence: number, attributes: HandleAttributes, run: () => Promise<void>): Promise<void> {
     const { telemetry } = this;
     if (telemetry === undefined) return handleChannel.tracePromise(run, attributes);
     this.end(sequence, 'redelivery');

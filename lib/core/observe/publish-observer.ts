@@ -1,5 +1,5 @@
 import type { PublishReceipt } from '../options/publish.js';
-import type { PublishAbout } from '../options/server-and-client.js';
+import type { PublishAttributes } from '../options/server-and-client.js';
 import { systemClock } from '../util/clock.js';
 import { publishChannel } from './telemetry.js';
 import type { SafeTelemetry } from './telemetry.js';
@@ -22,7 +22,7 @@ export class PublishObserver {
    * Calls `send` once, immediately, after telemetry may have added headers. `send` calls back once with the outcome,
    * which is passed to `done`.
    */
-  observe(attributes: PublishAbout, send: (done: ObservedPublishDone) => void, done: ObservedPublishDone): void {
+  observe(attributes: PublishAttributes, send: (done: ObservedPublishDone) => void, done: ObservedPublishDone): void {
     const startedAt = systemClock.nowMs();
     const run = (): Promise<PublishReceipt | undefined> =>
       new Promise((resolve, reject) => {
@@ -43,7 +43,7 @@ export class PublishObserver {
   }
 
   private report(
-    attributes: PublishAbout,
+    attributes: PublishAttributes,
     tookMs: number,
     { error, receipt }: { error: Error | undefined; receipt: PublishReceipt | undefined },
   ): void {

@@ -4,11 +4,11 @@ import type { TracingChannel } from 'node:diagnostics_channel';
 import type { DeliveryEvent } from '../delivery/delivery-event.js';
 import type { DriverEvent } from '../driver/driver.js';
 import { ignoreRejection } from '../errors/describe.js';
-import type { CountingEvent } from '../exactly-once/gated-handler.js';
+import type { ParkingEvent } from '../exactly-once/gated-handler.js';
 import type {
-  HandleAbout,
+  HandleAttributes,
   HandleOutcome,
-  PublishAbout,
+  PublishAttributes,
   RequestAttributes,
   StanTelemetry,
 } from '../options/server-and-client.js';
@@ -21,13 +21,13 @@ export class SafeTelemetry {
     private readonly onError: (error: unknown) => void,
   ) {}
 
-  publish(attributes: PublishAbout, run: () => Promise<unknown>): void {
+  publish(attributes: PublishAttributes, run: () => Promise<unknown>): void {
     const outcome = this.around(run, (once) => this.telemetry.publish(attributes, attributes.headers, once));
     // The publisher gets the failure by a callback.
     outcome.catch(() => undefined);
   }
 
-  handle(attributes: HandleAbout, run: () => Promise<void>): Promise<void> {
+  handle(attributes: HandleAttributes, run: () => Promise<void>): Promise<void> {
     return this.around(run, (once) => this.telemetry.handle(attributes, attributes.headers, once));
   }
 
@@ -35,7 +35,7 @@ export class SafeTelemetry {
     return this.around(run, (once) => this.telemetry.request?.(attributes, headers, once));
   }
 
-  settled(attributes: HandleAbout, outcome: HandleOutcome): void {
+  settled(attributes: HandleAttributes, outcome: HandleOutcome): void {
     try {
       this.telemetry.settled?.(attributes, outcome);
     } catch (error) {
@@ -67,7 +67,7 @@ export class SafeTelemetry {
 
 /**
  * Names of the diagnostics channels (`node:diagnostics_channel`). `publish` and `handle` are tracing channels:
- * `tracing:nestjs-stan:publish:start` and so on, with a {@link PublishAbout} and a {@link HandleAbout} as their context.
+ * `tracing:nestjs-stan:publish:start` and so on, with a {@link PublishAttributes} and a {@link HandleAttributes} as their context.
  * @publicApi
  */
 export const stanChannels = {
@@ -81,7 +81,7 @@ export const stanChannels = {
  * A message of the channel `nestjs-stan:delivery`: an event of `ServerStan.on()`, with its client id.
  * @publicApi
  */
-export type ObservedDelivery = (DeliveryEvent | CountingEvent) & { readonly clientId: string };
+export type ObservedDelivery = (DeliveryEvent | ParkingEvent) & { readonly clientId: string };
 
 /**
  * A message of the channel `nestjs-stan:connection`: an event or a state of a connection, with its client id.
@@ -89,9 +89,9 @@ export type ObservedDelivery = (DeliveryEvent | CountingEvent) & { readonly clie
  */
 export type ObservedConnection = DriverEvent & { readonly clientId: string };
 
-export const publishChannel: TracingChannel<unknown, PublishAbout> = tracingChannel(stanChannels.publish);
+export const publishChannel: TracingChannel<unknown, PublishAttributes> = tracingChannel(stanChannels.publish);
 
-export const handleChannel: TracingChannel<unknown, HandleAbout> = tracingChannel(stanChannels.handle);
+export const handleChannel: TracingChannel<unknown, HandleAttributes> = tracingChannel(stanChannels.handle);
 const deliveryChannel = channel(stanChannels.delivery);
 const connectionChannel = channel(stanChannels.connection);
 
@@ -99,7 +99,7 @@ export function isDeliveryObserved(): boolean {
   return deliveryChannel.hasSubscribers;
 }
 
-export function publishDeliveryEvent(event: DeliveryEvent | CountingEvent, clientId: string): void {
+export function publishDeliveryEvent(event: DeliveryEvent | ParkingEvent, clientId: string): void {
   if (deliveryChannel.hasSubscribers) deliveryChannel.publish({ ...event, clientId } satisfies ObservedDelivery);
 }
 

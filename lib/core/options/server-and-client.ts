@@ -283,7 +283,7 @@ export interface StanDeserializer {
  * The attributes of a publish, for telemetry. Never includes the payload.
  * @publicApi
  */
-export interface PublishAbout {
+export interface PublishAttributes {
   readonly subject: string;
   readonly clientId: string;
   /** The payload size; `undefined` until an async serializer has finished, or if the event was rejected. */
@@ -307,7 +307,7 @@ export interface PublishAbout {
  * The attributes of one handler run, for telemetry. Never includes the payload.
  * @publicApi
  */
-export interface HandleAbout {
+export interface HandleAttributes {
   readonly subject: string;
   /** The handler's wildcard subject, if any. Use it as a metric label, since its cardinality is bounded. */
   readonly pattern?: string;
@@ -374,13 +374,13 @@ export interface RequestAttributes {
  */
 export interface StanTelemetry {
   /** Wraps a publish, from `emit()` to its outcome. It may add headers, which are sent if they fit. */
-  publish<T>(about: PublishAbout, headers: Map<string, string>, run: () => T): T;
+  publish<T>(attributes: PublishAttributes, headers: Map<string, string>, run: () => T): T;
   /** Adds the current trace to the headers of an event in `StanOutbox.add()`. `publish` later finds it there. */
   inject?(headers: Map<string, string>): void;
   /** Wraps one handler run. */
-  handle<T>(about: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T;
-  /** Called once after each run with the outcome for the event; `about` is the object that `handle` got. */
-  settled?(about: HandleAbout, outcome: HandleOutcome): void;
+  handle<T>(attributes: HandleAttributes, headers: ReadonlyMap<string, string>, run: () => T): T;
+  /** Called once after each run with the outcome for the event; `attributes` is the object that `handle` got. */
+  settled?(attributes: HandleAttributes, outcome: HandleOutcome): void;
   /** Wraps a request until its last reply. Header names are lower case, and a client may add headers. */
   request?<T>(attributes: RequestAttributes, headers: Map<string, string>, run: () => T): T;
 }

@@ -5,7 +5,7 @@ import { StanClosedError } from '../errors/connection.js';
 import { describeError, describeValue, isError } from '../errors/describe.js';
 import { PublishBufferFullError, PublishTimeoutError } from '../errors/publish.js';
 import type { PublishReceipt } from '../options/publish.js';
-import type { PublishAbout, ResolvedClientOptions } from '../options/server-and-client.js';
+import type { PublishAttributes, ResolvedClientOptions } from '../options/server-and-client.js';
 import { assertSubject } from '../options/subscription.js';
 import { decodeJson, isPromise } from '../payload/codec.js';
 import type { Encoder } from '../payload/codec.js';
@@ -261,7 +261,7 @@ export class Publisher {
     this.setup.observer.observe(attributes, fail, () => undefined);
   }
 
-  private createAttributes(subject: string, headers: Map<string, string>): PublishAbout {
+  private createAttributes(subject: string, headers: Map<string, string>): PublishAttributes {
     return { subject, bytes: undefined, headers, ...this.setup.connection };
   }
 }
@@ -284,10 +284,10 @@ interface PublisherSetup {
   readonly observer: {
     isOn(): boolean;
     inject(headers: Map<string, string>): void;
-    observe(attributes: PublishAbout, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
+    observe(attributes: PublishAttributes, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
   };
   /** The connection's attributes for telemetry. */
-  readonly connection: Omit<PublishAbout, 'subject' | 'bytes' | 'headers' | 'receipt' | 'error'>;
+  readonly connection: Omit<PublishAttributes, 'subject' | 'bytes' | 'headers' | 'receipt' | 'error'>;
   /** Converts a pattern to its subject; throws if that is not possible. */
   readonly toSubject: (pattern: unknown) => string;
   /** Nest's hook that attaches metadata to an event. */

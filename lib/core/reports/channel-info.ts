@@ -22,7 +22,7 @@ export interface ChannelSource {
    * Has an unacked event redelivered to a service now, even if it is running. Resolves with false if the subscription has
    * had a delivery since it was read. Omitted for STAN, which has no naks.
    */
-  redeliver?(subscription: SubscriptionFacts, sequence: number): Promise<boolean>;
+  redeliver?(subscription: SubscriptionDetails, sequence: number): Promise<boolean>;
   /** Deletes a service's durables on a subject. Omitted for STAN, where unsubscribing does that. */
   removeService?(subject: string, service: string): Promise<number>;
 }
@@ -41,7 +41,7 @@ export interface ChannelInfo {
   readonly firstSequence: number;
   readonly lastSequence: number;
   /** Includes wildcard subscriptions. */
-  readonly subscriptions: readonly SubscriptionFacts[];
+  readonly subscriptions: readonly SubscriptionDetails[];
   /** JetStream only; STAN reports its limits with the store. 0 means no limit. */
   readonly limits?: ChannelLimitInfo;
   /** Average daily growth; omitted if the channel is too new or the broker does not report it. */
@@ -92,7 +92,7 @@ export interface SubscriptionLag {
 }
 
 /** A subscription's lag, with the details that the command line shows. */
-export interface SubscriptionFacts extends SubscriptionLag {
+export interface SubscriptionDetails extends SubscriptionLag {
   /** The wildcard it subscribes with. If set, all counts cover the whole pattern. */
   readonly pattern?: string;
   readonly lastSent: number;
@@ -146,14 +146,14 @@ export interface LagOf {
  * Finds the selected subscription, preferring an exact subject to a wildcard. If several clients have a durable with
  * this name, returns the one with the largest lag.
  */
-export function findSubscription(channel: ChannelInfo, selector: LagOf): SubscriptionFacts | undefined {
+export function findSubscription(channel: ChannelInfo, selector: LagOf): SubscriptionDetails | undefined {
   const matching = channel.subscriptions.filter((one) => matchesSelector(one, selector));
   const named = matching.filter(({ pattern }) => pattern === undefined);
   return (named.length > 0 ? named : matching).toSorted((one, other) => other.total - one.total)[0];
 }
 
 /** A service's subscriptions to exactly this subject, which `pause` and `forget` can act on. */
-export function ownSubscriptions(channel: ChannelInfo, service: string): SubscriptionFacts[] {
+export function ownSubscriptions(channel: ChannelInfo, service: string): SubscriptionDetails[] {
   return channel.subscriptions.filter((one) => one.pattern === undefined && getServiceName(one) === service);
 }
 
@@ -179,6 +179,6 @@ export async function findListedChannel(
 }
 
 /** Whether a subscription is known to have acked a sequence. STAN only shows that if it has nothing unacked. */
-export function isAcked({ lastSent, unacked, handledUpTo = 0 }: SubscriptionFacts, sequence: number): boolean {
+export function isAcked({ lastSent, unacked, handledUpTo = 0 }: SubscriptionDetails, sequence: number): boolean {
   return sequence <= lastSent && (unacked === 0 || sequence <= handledUpTo);
 }

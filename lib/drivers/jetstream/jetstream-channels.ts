@@ -3,7 +3,7 @@ import { StanError } from '../../core/errors/base.js';
 import { errorText } from '../../core/errors/describe.js';
 import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import type { ChannelInfo, ChannelSource, SubscriptionFacts } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
@@ -108,7 +108,7 @@ export class JetStreamChannels implements ChannelSource {
     });
   }
 
-  async redeliver(subscription: SubscriptionFacts, sequence: number): Promise<boolean> {
+  async redeliver(subscription: SubscriptionDetails, sequence: number): Promise<boolean> {
     let isSent = false;
     await this.withEachConsumer(subscription.subject, getServiceName(subscription), async (stream, consumer) => {
       const { consumer_seq: deliveries } = consumer.delivered;
@@ -232,7 +232,7 @@ function getSubjects({ config }: StreamInfo): readonly string[] {
   return channel === undefined || holds(config, channel) ? (config.subjects ?? []) : [channel];
 }
 
-/** The filter of a consumer that has none. */
+/** Matches all subjects; used if a consumer has no filter. */
 const everything = '>';
 
 /** The subjects that a consumer reads; consumers of other programs may have several, or patterns. */
@@ -293,7 +293,7 @@ function estimateGrowth(stream: StreamInfo): { readonly bytesPerDay?: number } {
   return messages > 0 && hours >= 1 ? { bytesPerDay: Math.round((bytes / hours) * 24) } : {};
 }
 
-function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number): SubscriptionFacts {
+function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number): SubscriptionDetails {
   const { config, num_pending: behind, num_ack_pending: unacked, paused = false, ack_floor: ackFloor } = consumer;
   const { max_ack_pending: maxInFlight, ack_wait: ackWait } = config;
   const { queueGroup, durableName, clientId } = getConsumerOwner(consumer);
@@ -334,7 +334,7 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
 }
 
 /** Unknown for a consumer that continues a deleted or migrated one, which got the earlier events. */
-function getStart({ config, created }: ConsumerInfo): Pick<SubscriptionFacts, 'startedAt'> {
+function getStart({ config, created }: ConsumerInfo): Pick<SubscriptionDetails, 'startedAt'> {
   const { deliver_policy: policy, opt_start_seq: sequence, opt_start_time: time, metadata = {} } = config;
   if (consumerMetadata.after in metadata || stageKey in metadata) return {};
   if (policy === 'all') return { startedAt: { sequence: 1 } };

@@ -2,7 +2,7 @@ import { BatchRun } from '../../core/batches/batch-run.js';
 import type { BatchScope } from '../../core/batches/batch-run.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
-import type { HandleAbout } from '../../core/options/server-and-client.js';
+import type { HandleAttributes } from '../../core/options/server-and-client.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { DecodedEvent } from '../../core/payload/codec.js';
 import { getDirectCall, isThenable } from '../patches/direct-call.js';
@@ -88,7 +88,7 @@ export class HandlerRunner {
     { name, options, subject: handled }: SubscribableHandler,
     { message }: HandlerDelivery,
     context: StanContext,
-  ): HandleAbout {
+  ): HandleAttributes {
     return {
       subject: message.subject,
       ...(isPattern(handled) && { pattern: handled }),
@@ -114,7 +114,7 @@ export class HandlerRunner {
 /** Shared by all handlers of a server. */
 interface RunnerSetup {
   /** The connection attributes for telemetry. */
-  readonly connection: Pick<HandleAbout, 'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'>;
+  readonly connection: Pick<HandleAttributes, 'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'>;
   /** Undefined if the app has set none. Called before each run, since an app can set them at any time. */
   readonly hooks: () => ProcessingHooks | undefined;
 }

@@ -4,7 +4,7 @@ import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
 import type { DriverEvent } from '../../core/driver/driver.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
+import type { ParkingEvent } from '../../core/exactly-once/gated-handler.js';
 import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 
 /** An async listener is typed as a void function, but returns a promise. */
@@ -84,7 +84,7 @@ export type StanConnectionEvent = Exclude<DriverEvent, { readonly type: 'status'
  * The events of `ServerStan.on()`.
  * @publicApi
  */
-export type StanServerEvents = CallbacksOf<StanConnectionEvent | DeliveryEvent | CountingEvent | EventsLostEvent>;
+export type StanServerEvents = CallbacksOf<StanConnectionEvent | DeliveryEvent | ParkingEvent | EventsLostEvent>;
 
 export const connectionEventNames: EventNames<CallbacksOf<StanConnectionEvent>> = {
   connectAttemptFailed: true,

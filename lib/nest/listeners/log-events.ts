@@ -11,7 +11,7 @@ import { describeCauses } from '../../core/errors/cause-chain.js';
 import { describeError, isError } from '../../core/errors/describe.js';
 import { printableStack } from '../../core/errors/printable.js';
 import { describeFirstVersion } from '../../core/exactly-once/gated-handler.js';
-import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
+import type { ParkingEvent } from '../../core/exactly-once/gated-handler.js';
 import { lossRemedy } from '../../core/reports/lost-events.js';
 import type { EventsLostEvent, LossKind, LossOwner, LostRange } from '../../core/reports/lost-events.js';
 import { formatCount } from '../../core/util/format.js';
@@ -222,7 +222,7 @@ function getPrintableStack(error: unknown): string | undefined {
 }
 
 /** Logs parking and unparking at debug level, and a version gap that stays open as a warning. */
-export function logParkingEvent(logger: LoggerService, event: CountingEvent): void {
+export function logParkingEvent(logger: LoggerService, event: ParkingEvent): void {
   if (event.type === 'gapOpen') {
     const { consumer, stream, key, expected, parked, since, isFirst } = event;
     logger.warn(

@@ -2,7 +2,7 @@ import type { Logger } from '@nestjs/common';
 
 import type { DeliveryEvent } from '../../core/delivery/delivery-event.js';
 import type { Driver, DriverEvent } from '../../core/driver/driver.js';
-import type { CountingEvent } from '../../core/exactly-once/gated-handler.js';
+import type { ParkingEvent } from '../../core/exactly-once/gated-handler.js';
 import { publishConnectionEvent, publishDeliveryEvent } from '../../core/observe/telemetry.js';
 import type { ResolvedServerOptions, StanLagSource } from '../../core/options/server-and-client.js';
 import { LostEvents } from '../../core/reports/lost-events.js';
@@ -54,7 +54,7 @@ export class ServerEvents {
     logConnectionEvent(this.log, event, this.options.connection.clientId, driver.describe());
   }
 
-  onDeliveryEvent(event: DeliveryEvent | CountingEvent): void {
+  onDeliveryEvent(event: DeliveryEvent | ParkingEvent): void {
     if (event.type === 'parked' || event.type === 'unparked' || event.type === 'gapOpen')
       logParkingEvent(this.log, event);
     else logDeliveryEvent(this.log, event);

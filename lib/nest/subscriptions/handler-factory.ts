@@ -9,7 +9,7 @@ import { redeliveryTimeoutMs } from '../../core/delivery/tracked-event.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import type { DriverMessage } from '../../core/driver/driver.js';
 import { describeError } from '../../core/errors/describe.js';
-import type { CountingEvent, Gate, GatedHandler } from '../../core/exactly-once/gated-handler.js';
+import type { ParkingEvent, Gate, GatedHandler } from '../../core/exactly-once/gated-handler.js';
 import { Gates } from '../../core/exactly-once/gates.js';
 import { Quota } from '../../core/limits/quota.js';
 import { HandleObserver } from '../../core/observe/handle-observer.js';
@@ -236,7 +236,7 @@ export class HandlerFactory {
       problems: this.problems,
       classifier: exceptionClassifier,
       warn: (text: string) => events.log.warn(text),
-      emit: (event: DeliveryEvent | CountingEvent) => events.onDeliveryEvent(this.withPattern(event)),
+      emit: (event: DeliveryEvent | ParkingEvent) => events.onDeliveryEvent(this.withPattern(event)),
       storeDeadLetter: (subject: string, deadLetter: DeadLetter) => this.storeDeadLetter(subject, deadLetter),
       findWaitingStream: (service: string) => this.waiting.find(service),
     };
@@ -276,7 +276,7 @@ export class HandlerFactory {
   }
 
   /** Adds the handler's wildcard pattern to an event from a gate. */
-  private withPattern(event: DeliveryEvent | CountingEvent): DeliveryEvent | CountingEvent {
+  private withPattern(event: DeliveryEvent | ParkingEvent): DeliveryEvent | ParkingEvent {
     if (!('handler' in event)) return event;
     const found = this.wildcardHandlers.find(
       ({ name, subject }) => name === event.handler && covers(subject, event.subject),

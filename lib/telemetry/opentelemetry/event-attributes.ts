@@ -2,11 +2,11 @@ import type { Attributes } from '@opentelemetry/api';
 
 import { describeError, isError } from '../../core/errors/describe.js';
 import { StanError } from '../../core/errors/base.js';
-import type { HandleAbout, PublishAbout, RequestAttributes } from '../../core/options/server-and-client.js';
+import type { HandleAttributes, PublishAttributes, RequestAttributes } from '../../core/options/server-and-client.js';
 
 /** The low-cardinality attributes that the spans and metrics of a publish share. */
 export function publishAttributes(
-  { messagingSystem, serverAddress, serverPort }: PublishAbout,
+  { messagingSystem, serverAddress, serverPort }: PublishAttributes,
   subject: string,
 ): Attributes {
   return {
@@ -19,7 +19,7 @@ export function publishAttributes(
 }
 
 /** The low-cardinality attributes that the spans and metrics of a handler run share. */
-export function handleAttributes(info: HandleAbout): Attributes {
+export function handleAttributes(info: HandleAttributes): Attributes {
   const { subject, pattern, queueGroup, durableName, messagingSystem, serverAddress, serverPort } = info;
   return {
     'messaging.system': messagingSystem,

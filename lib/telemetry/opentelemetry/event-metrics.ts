@@ -3,9 +3,9 @@ import type { Attributes, Counter, Histogram, MeterProvider } from '@opentelemet
 import { PublishRefusedError, PublishTimeoutError } from '../../core/errors/publish.js';
 import type { MetricsHooks } from '../../core/observe/metrics-hooks.js';
 import type {
-  HandleAbout,
+  HandleAttributes,
   HandleOutcome,
-  PublishAbout,
+  PublishAttributes,
   RequestAttributes,
   StanTelemetry,
 } from '../../core/options/server-and-client.js';
@@ -25,7 +25,7 @@ export class EventMetrics implements StanTelemetry {
   private readonly processDuration: Histogram;
   private readonly subjects = new BoundedSubjects();
   /** The attributes of each run that is not settled yet. */
-  private readonly runs = new WeakMap<HandleAbout, Attributes>();
+  private readonly runs = new WeakMap<HandleAttributes, Attributes>();
 
   constructor(
     private readonly tracing: StanTelemetry,
@@ -57,7 +57,7 @@ export class EventMetrics implements StanTelemetry {
     observeState(meter, this.metricsHooks.stateSources);
   }
 
-  publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {
+  publish<T>(info: PublishAttributes, headers: Map<string, string>, run: () => T): T {
     const startedAt = systemClock.nowMs();
     const counted = (): T =>
       onSettled(run, (failure) => {
@@ -72,7 +72,7 @@ export class EventMetrics implements StanTelemetry {
     this.tracing.inject?.(headers);
   }
 
-  handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
+  handle<T>(info: HandleAttributes, headers: ReadonlyMap<string, string>, run: () => T): T {
     const startedAt = systemClock.nowMs();
     const counted = (): T =>
       onSettled(run, (failure) => {
@@ -87,7 +87,7 @@ export class EventMetrics implements StanTelemetry {
     return this.tracing.request === undefined ? run() : this.tracing.request(attributes, headers, run);
   }
 
-  settled(info: HandleAbout, outcome: HandleOutcome): void {
+  settled(info: HandleAttributes, outcome: HandleOutcome): void {
     this.tracing.settled?.(info, outcome);
     // After `retry` the same delivery runs again, and the conventions count deliveries.
     if (outcome !== 'retry') this.consumed.add(1, this.runs.get(info) ?? handleAttributes(info));

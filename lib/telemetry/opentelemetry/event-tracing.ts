@@ -22,9 +22,9 @@ import type {
 
 import { describeError } from '../../core/errors/describe.js';
 import type {
-  HandleAbout,
+  HandleAttributes,
   HandleOutcome,
-  PublishAbout,
+  PublishAttributes,
   RequestAttributes,
   StanTelemetry,
 } from '../../core/options/server-and-client.js';
@@ -36,7 +36,7 @@ export class EventTracing implements StanTelemetry {
   private readonly provider: TracerProvider | undefined;
   private readonly propagator: NonNullable<OpenTelemetryOptions['propagator']>;
   private readonly asParent: boolean;
-  private readonly runs = new WeakMap<HandleAbout, OpenRun>();
+  private readonly runs = new WeakMap<HandleAttributes, OpenRun>();
 
   constructor({ tracerProvider, propagator = propagation, link = 'parent' }: OpenTelemetryOptions) {
     this.provider = tracerProvider;
@@ -44,7 +44,7 @@ export class EventTracing implements StanTelemetry {
     this.asParent = link === 'parent';
   }
 
-  publish<T>(info: PublishAbout, headers: Map<string, string>, run: () => T): T {
+  publish<T>(info: PublishAttributes, headers: Map<string, string>, run: () => T): T {
     // The trace context in the event's headers, such as that of the request that added it to the outbox.
     const given = trace.getSpanContext(this.propagator.extract(ROOT_CONTEXT, headers, headerGetter));
     const parent =
@@ -75,7 +75,7 @@ export class EventTracing implements StanTelemetry {
     if (given === undefined) this.propagator.inject(context.active(), headers, headerAdder);
   }
 
-  handle<T>(info: HandleAbout, headers: ReadonlyMap<string, string>, run: () => T): T {
+  handle<T>(info: HandleAttributes, headers: ReadonlyMap<string, string>, run: () => T): T {
     // The active context belongs to the socket read, so it is not used.
     const remote = this.propagator.extract(ROOT_CONTEXT, headers, headerGetter);
     const { parent, options } = this.resolveParent(remote);
@@ -95,7 +95,7 @@ export class EventTracing implements StanTelemetry {
     );
   }
 
-  settled(info: HandleAbout, outcome: HandleOutcome): void {
+  settled(info: HandleAttributes, outcome: HandleOutcome): void {
     const open = this.runs.get(info);
     if (open === undefined) return;
     this.runs.delete(info);
@@ -133,7 +133,7 @@ export class EventTracing implements StanTelemetry {
     return { parent: trace.deleteSpan(remote), options: { links: [{ context: publisher }] } };
   }
 
-  private publishDetails(info: PublishAbout): Attributes {
+  private publishDetails(info: PublishAttributes): Attributes {
     const eventId = info.headers.get('id');
     return {
       ...publishAttributes(info, info.subject),
@@ -142,7 +142,7 @@ export class EventTracing implements StanTelemetry {
     };
   }
 
-  private handleDetails(info: HandleAbout): Attributes {
+  private handleDetails(info: HandleAttributes): Attributes {
     const { subject, sequence, headers, clientId, bytes, deliveries, handler } = info;
     const own = `messaging.${info.messagingSystem}`;
     return {

@@ -4,10 +4,10 @@ import { channel, subscribe, tracingChannel, unsubscribe } from 'node:diagnostic
 import { describe, expect, it } from 'vitest';
 import type {
   DeliveryEvent,
-  HandleAbout,
+  HandleAttributes,
   ObservedConnection,
   ObservedDelivery,
-  PublishAbout,
+  PublishAttributes,
   PublishSettledEvent,
   StanTelemetry,
 } from '../../../lib/index.js';
@@ -26,7 +26,7 @@ contract('the diagnostics channels', (t) => {
     await t.app({
       controllers: [listenerFor(subject, { startAt: 'first' }, (_d, c) => void seen.push({ ...c.getMetadata() }))],
     });
-    const records = watch<PublishAbout>(stanChannels.publish, (moment, about) => {
+    const records = watch<PublishAttributes>(stanChannels.publish, (moment, about) => {
       if (moment === 'start') about.headers.set('added', 'by a subscriber');
     });
     const client = await t.client();
@@ -187,7 +187,7 @@ function listen(name: string, onMessage: (message: unknown) => void): void {
 }
 
 async function failOnceThenHandle(t: Contract, subject: string) {
-  const records = watch<HandleAbout>(stanChannels.handle);
+  const records = watch<HandleAttributes>(stanChannels.handle);
   const events: ObservedDelivery[] = [];
   listen(stanChannels.delivery, (event) => events.push(event as ObservedDelivery));
   let tries = 0;

@@ -1,7 +1,7 @@
-import type { SubscriptionFacts } from '../../events/broker-events.js';
+import type { BrokerSubscriptionInfo } from '../../events/broker-events.js';
 import type { Subscription } from '../state/subscription.js';
 
-export function describeSubscription(subscription: Subscription): SubscriptionFacts {
+export function describeSubscription(subscription: Subscription): BrokerSubscriptionInfo {
   return {
     channel: subscription.channel,
     clientId: subscription.ownerId,
