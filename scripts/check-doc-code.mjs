@@ -2,8 +2,9 @@
 // later blocks get the missing ones from the packages below. Names from the reader's own app (Ticket, save …) are declared
 // in test/types/docs-globals.d.ts.
 // A block that is meant not to compile says `// @ts-expect-error`, as it would in a reader's editor.
+// Also compiles each `@example` of the public API, and fails for an export without a summary.
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import ts from 'typescript';
 
 const root = join(import.meta.dirname, '..');
@@ -56,8 +57,12 @@ host.getSourceFile = (path, target, ...rest) =>
     : getSourceFile.call(host, path, target, ...rest);
 
 const probes = [...files.keys()];
-const known = readExports(ts.createProgram(probes, options, host));
-const blocks = pages.flatMap(readBlocks);
+const probed = ts.createProgram(probes, options, host);
+const checker = probed.getTypeChecker();
+const known = readExports();
+const api = [...new Set(probes.slice(0, own.length).flatMap(listExports).map(resolveAlias))];
+const examples = api.flatMap(readExamples);
+const blocks = [...pages.flatMap(readBlocks), ...examples];
 for (const block of blocks) files.set(block.path, toSource(block));
 const program = ts.createProgram([globals, ...blocks.map(({ path }) => path)], options, host);
 const problems = blocks.flatMap(({ path, page, line, text }) => {
@@ -68,18 +73,51 @@ const problems = blocks.flatMap(({ path, page, line, text }) => {
     return `${page}:${at}: ${ts.flattenDiagnosticMessageText(found.messageText, ' ')}`;
   });
 });
+for (const symbol of api)
+  if (symbol.getDocumentationComment(checker).length === 0) problems.push(`the export ${symbol.name} has no summary`);
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;
-if (problems.length === 0) console.log(`${blocks.length} TypeScript blocks in ${pages.length} pages: all compile`);
+if (problems.length === 0) {
+  console.log(`${blocks.length - examples.length} TypeScript blocks in ${pages.length} pages: all compile`);
+  console.log(`${api.length} exports have a summary, and their ${examples.length} examples compile`);
+}
 
 /** Name -> the first package that exports it. */
-function readExports(from) {
-  const checker = from.getTypeChecker();
+function readExports() {
   const found = new Map();
   for (const [index, probe] of probes.entries())
-    for (const symbol of checker.getExportsOfModule(checker.getSymbolAtLocation(from.getSourceFile(probe))))
-      if (!found.has(symbol.name)) found.set(symbol.name, packages[index]);
+    for (const symbol of listExports(probe)) if (!found.has(symbol.name)) found.set(symbol.name, packages[index]);
   return found;
+}
+
+function listExports(probe) {
+  return checker.getExportsOfModule(checker.getSymbolAtLocation(probed.getSourceFile(probe)));
+}
+
+function resolveAlias(symbol) {
+  return symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+}
+
+/**
+ * The examples of an export and its members, as an editor shows them. TypeScript takes a decorator in a fenced block
+ * for the next tag, so a decorated method is written as one line of inline code.
+ */
+function readExamples(symbol) {
+  const tags = symbol.declarations.flatMap((node) => [node, ...(node.members ?? [])]).flatMap(ts.getJSDocTags);
+  return tags
+    .filter(({ tagName }) => tagName.text === 'example')
+    .map((tag, index) => {
+      const file = tag.getSourceFile();
+      const page = relative(root, file.fileName);
+      const [, fenced, method] = /^(?:```ts\n([^]+)```|`(@.+)`)$/.exec(ts.getTextOfJSDocComment(tag.comment)) ?? [];
+      const text = method === undefined ? fenced : `class Listener { ${method} }`;
+      if (text === undefined)
+        throw new Error(
+          `${page}: an @example must be a ts block without decorators, or a decorated method as inline code`,
+        );
+      const line = file.getLineAndCharacterOfPosition(tag.pos).line + (method === undefined ? 3 : 2);
+      return { page, line, text, isComplete: false, path: join(root, 'docs-examples', `${symbol.name}-${index}.ts`) };
+    });
 }
 
 function readBlocks(page) {

@@ -59,7 +59,7 @@ export interface AsyncApiDocument {
   };
 }
 
-/** @publicApi */
+/** A subject in an AsyncAPI document. @publicApi */
 export interface AsyncApiChannel {
   readonly address: string;
   /** For a wildcard subject, one parameter per wildcard. */
@@ -67,7 +67,7 @@ export interface AsyncApiChannel {
   readonly messages: Readonly<Record<string, { readonly $ref: string }>>;
 }
 
-/** @publicApi */
+/** An AsyncAPI operation: the service sends or receives on a subject. @publicApi */
 export interface AsyncApiOperation {
   readonly action: 'send' | 'receive';
   readonly channel: { readonly $ref: string };
@@ -78,7 +78,7 @@ export interface AsyncApiOperation {
   readonly title?: string;
 }
 
-/** @publicApi */
+/** A payload's schema and its version in an AsyncAPI document. @publicApi */
 export interface AsyncApiMessage {
   readonly name: string;
   readonly contentType: 'application/json';

@@ -18,6 +18,10 @@ import { toStreamName } from '../drivers/jetstream/jetstream-streams.js';
  * Selects JetStream as the `driver` of `ServerStan`, `ClientStan` or `StanModule`. Handlers, options and delivery rules
  * stay the same. Needs the package `@nats-io/transport-node`, which is loaded when a connection is opened.
  * @throws InvalidOptionError (STAN_INVALID_OPTION), naming the option
+ * @example
+ * ```ts
+ * StanModule.forRoot({ service: 'orders', driver: jetstream({ stream: { replicas: 3 } }) });
+ * ```
  * @publicApi
  */
 export function jetstream(options: JetStreamOptions = {}): StanDriverChoice {

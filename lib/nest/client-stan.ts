@@ -49,6 +49,11 @@ import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budg
  * have drained, so they can publish until they finish. Server and client are separate sessions: give each its own
  * `clientId`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
+ * @example
+ * ```ts
+ * const events = app.get(ClientStan); // or inject it
+ * await events.emitAsync('ticket:created', { title: 'Front row' });
+ * ```
  * @publicApi
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event or request is taken

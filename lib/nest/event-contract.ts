@@ -16,6 +16,11 @@ import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';
  * @param definitions - for each subject a schema (zod, valibot, arktype …), a class with class-validator decorators,
  * `payload<T>()` for a compile-time check only, or `firstVersion(…).next(…)`
  * @throws InvalidOptionError (STAN_INVALID_OPTION), owner `defineEvents`, for an invalid definition
+ * @example
+ * ```ts
+ * const shop = defineEvents({ 'ticket:created': TicketCreated, 'order:cancelled': payload<{ id: string }>() });
+ * StanModule.forRoot({ service: 'orders', contract: shop });
+ * ```
  * @publicApi
  */
 export function defineEvents<const Definitions extends Readonly<Record<string, Definition>>>(

@@ -15,6 +15,11 @@ import { takesTransactionKey } from './metadata/handler-metadata.js';
 
 /**
  * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.
+ * @example
+ * ```ts
+ * await save(ticket, context.getSequence());
+ * context.ack(); // only needed with ackMode: 'manual'
+ * ```
  * @publicApi
  */
 export class StanContext extends BaseRpcContext<ContextArgs> {

@@ -14,6 +14,8 @@ import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';
  * @param expression - five cron fields, or six with seconds first
  * @param transport - as for `@StanEventPattern`
  * @throws InvalidOptionError (STAN_INVALID_OPTION) at startup, for a schedule that cannot work
+ * @example
+ * `@StanCron('sales.report', '0 2 * * *') async report(@Payload() { dueAt }: StanCronEvent) { await save(dueAt); }`
  * @publicApi
  */
 export function StanCron(

@@ -17,6 +17,8 @@ import { rememberDecorated } from './metadata/replaced-methods.js';
  * for all decorators of a method
  * @throws InvalidOptionError (STAN_INVALID_OPTION), MessagePatternUnsupportedError (STAN_MESSAGE_PATTERN_UNSUPPORTED)
  * for decorators that Nest cannot combine on one method
+ * @example
+ * `@StanEventPattern('ticket:created', { concurrency: 5 }) async created(@Payload() t: Ticket) { await save(t); }`
  * @publicApi
  */
 export function StanEventPattern(

@@ -32,6 +32,13 @@ import { assertPattern } from './metadata/handler-metadata.js';
 /**
  * The transactional outbox of a service: an event is stored in the app's own transaction, and published if and only if that
  * transaction commits. Provided by `StanModule.forRoot({ store, outbox: true })`.
+ * @example
+ * ```ts
+ * await dataSource.transaction(async (tx) => {
+ *   await tx.save(ticket);
+ *   await outbox.add(tx, 'ticket:created', { id: ticket.id }, { key: ticket.id });
+ * });
+ * ```
  * @publicApi
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event is accepted

@@ -31,6 +31,11 @@ export function startService(app: INestApplication, options: StartServiceOptions
  * for `reconnect.firstConnectTimeoutMs`; HTTP keeps running until the caller closes the app, and another call retries.
  * A service that only publishes does not wait for the server. If a signal shuts the app down first, it resolves.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an app without `StanModule.forRoot()`
+ * @example
+ * ```ts
+ * const app = await NestFactory.create(AppModule);
+ * await startService(app, 3000); // instead of app.listen(3000)
+ * ```
  * @publicApi
  */
 export function startService(app: INestApplication, port?: number | string, hostname?: string): Promise<void>;

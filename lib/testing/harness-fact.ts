@@ -1,4 +1,4 @@
-/** @publicApi */
+/** The values of {@link FactKind}. @publicApi */
 export const factKinds = ['emitted', 'delivered', 'redelivered', 'handled', 'failed', 'acked'] as const;
 
 /**

@@ -29,6 +29,13 @@ import type { HandlerWatcher } from './watch-handlers.js';
  *
  * `emitted()`, `handled()` and the like resolve with the first matching fact, past or future. On timeout they reject
  * with a {@link FactMissingError} that includes the timeline.
+ * @example
+ * ```ts
+ * const harness = await StanTestHarness.start({ module: AppModule });
+ * await harness.emit('ticket:created', { id: '1' });
+ * await harness.handled('ticket:created');
+ * await harness.close();
+ * ```
  * @publicApi
  */
 export class StanTestHarness {

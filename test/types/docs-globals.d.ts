@@ -1,7 +1,8 @@
 /* Names that the code blocks in the docs assume the reader's app defines; see scripts/check-doc-code.mjs. */
 import type { INestApplication, Type } from '@nestjs/common';
-import type { ClientStan, ServerStan, StanContext, StanServerOptions } from 'nestjs-stan';
+import type { ClientStan, ServerStan, StanContext, StanOutbox, StanServerOptions } from 'nestjs-stan';
 import type { StanTestHarness } from 'nestjs-stan/testing';
+import type { DataSource } from 'typeorm';
 
 declare global {
   const AppModule: Type;
@@ -37,6 +38,8 @@ declare global {
   }
   const app: INestApplication;
   const context: StanContext;
+  const dataSource: DataSource;
+  const outbox: StanOutbox;
   const events: ClientStan;
   const options: StanServerOptions;
   const server: ServerStan;

@@ -32,13 +32,13 @@ export interface Throughput extends Rates {
   readonly history: readonly ThroughputPeriod[];
 }
 
-/** @publicApi */
+/** The rates of one service on one subject. @publicApi */
 export interface SubscriptionThroughput extends Rates {
   readonly service: string;
   readonly subject: string;
 }
 
-/** @publicApi */
+/** The rates of the whole system in one period of `Throughput.history`. @publicApi */
 export interface ThroughputPeriod extends Rates {
   readonly from: string;
   readonly to: string;
@@ -58,14 +58,14 @@ export interface StanAdminRunning {
   cancel(request: CancelRequest): Promise<ActionResult>;
 }
 
-/** @publicApi */
+/** The argument of `StanAdmin.running.list()`. @publicApi */
 export interface RunningQuery extends PageQuery {
   readonly service?: string | undefined;
   /** A subject or a pattern. */
   readonly subject?: string | undefined;
 }
 
-/** @publicApi */
+/** An event whose handler has been running for at least three seconds. @publicApi */
 export interface RunningEvent {
   readonly service: string;
   /** The service that owns the queue group in `service`. Omitted if both have the same name. */

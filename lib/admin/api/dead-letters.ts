@@ -12,7 +12,7 @@ export interface DeadLetterQueueQuery {
   readonly queue?: string | undefined;
 }
 
-/** @publicApi */
+/** A dead letter is `'open'` until it is replayed or dropped. @publicApi */
 export type DeadLetterState = 'open' | 'replayed' | 'dropped';
 
 /**

@@ -39,29 +39,29 @@ export interface RetryRequest {
   readonly upTo?: number | undefined;
 }
 
-/** @publicApi */
+/** The result of `StanAdmin.retries.retry()` and `deadLetter()`. @publicApi */
 export interface RetryActionResult extends ActionResult {
   /** Set if nothing matched and the server has no service of that name. */
   readonly isServiceUnknown?: true;
 }
 
-/** @publicApi */
+/** The argument of `StanAdmin.retries.list()`. @publicApi */
 export interface RetryQuery extends Omit<RetryRequest, 'service'>, PageQuery {
   readonly service?: string | undefined;
 }
 
-/** @publicApi */
+/** A page of the events that wait for a retry. @publicApi */
 export interface RetryPage extends Page<RetryItem> {
   readonly unavailable: readonly UnavailableSource[];
 }
 
-/** @publicApi */
+/** The argument of `StanAdmin.retries.groups()`. @publicApi */
 export interface RetryGroupQuery extends RetryQuery {
   /** @defaultValue 'error' */
   readonly by?: 'error' | 'key' | undefined;
 }
 
-/** @publicApi */
+/** A page of the events that wait for a retry, grouped by error or by key. @publicApi */
 export interface RetryGroupPage extends Page<RetryGroup> {
   /** The matching events in the groups of all pages. */
   readonly total: number;
@@ -118,7 +118,7 @@ export interface RetryItem {
   readonly deadLetterBy?: string | undefined;
 }
 
-/** @publicApi */
+/** The argument of `StanAdmin.redeliveries()`. @publicApi */
 export type RedeliveryQuery = Pick<RetryQuery, 'service' | 'subject'>;
 
 /**

@@ -16,13 +16,13 @@ export interface StanAdminSchedules {
   run(request: ScheduleRunRequest): Promise<ScheduleRunResult>;
 }
 
-/** @publicApi */
+/** The argument of `StanAdmin.schedules.list()`. @publicApi */
 export interface ScheduleQuery extends PageQuery {
   readonly service?: string | undefined;
   readonly subject?: string | undefined;
 }
 
-/** @publicApi */
+/** A page of cron jobs. @publicApi */
 export interface SchedulePage extends Page<ScheduleItem> {
   readonly unavailable: readonly UnavailableSource[];
 }
@@ -66,7 +66,7 @@ export interface ScheduleRun {
   readonly retryAt?: string;
 }
 
-/** @publicApi */
+/** Names the cron job that `StanAdmin.schedules.run()` starts. @publicApi */
 export interface ScheduleRunRequest {
   readonly subject: string;
   /** Rejects the request unless the job belongs to this service. */
@@ -79,7 +79,7 @@ export interface ScheduleRunRequest {
   readonly force?: boolean | undefined;
 }
 
-/** @publicApi */
+/** The result of `StanAdmin.schedules.run()`. @publicApi */
 export interface ScheduleRunResult extends ActionResult {
   /** The payload's `dueAt` and the event's id: the time of the request, unless an earlier run is redelivered. */
   readonly dueAt: string;

@@ -185,7 +185,11 @@ export function adviseOnUnclaimed(snapshot: Snapshot, subscription: Subscription
   return `if it crashes after each start, event ${event.sequence} may be the cause: ${toCommand(snapshot, subscription, event)}; `;
 }
 
-function toCommand(snapshot: Snapshot, subscription: SubscriptionDetails, { subject, sequence }: UnclaimedEvent): string {
+function toCommand(
+  snapshot: Snapshot,
+  subscription: SubscriptionDetails,
+  { subject, sequence }: UnclaimedEvent,
+): string {
   const { name, flags } = getAddress(snapshot, getServiceName(subscription), subject);
   return deadLetterCommand(subject, name, sequence, flags);
 }

@@ -17,7 +17,10 @@ export class ProgressMonitor {
   constructor(private readonly observeMs = 3_000) {}
 
   /** Returns the blocked subscriptions that do not move while they are observed. */
-  async findStuck(source: ChannelSource, subscriptions: readonly SubscriptionDetails[]): Promise<Set<SubscriptionDetails>> {
+  async findStuck(
+    source: ChannelSource,
+    subscriptions: readonly SubscriptionDetails[],
+  ): Promise<Set<SubscriptionDetails>> {
     const stuck = new Set(subscriptions.filter(isBlocked));
     const now = performance.now();
     this.positions = new Map(

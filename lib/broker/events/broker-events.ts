@@ -74,5 +74,5 @@ export type BrokerEvent =
     } & BrokerSubscriptionInfo)
   | ({ readonly type: 'acked'; readonly sequence: number } & BrokerSubscriptionInfo);
 
-/** @publicApi */
+/** Receives each {@link BrokerEvent} of the embedded broker. @publicApi */
 export type BrokerEventListener = (event: BrokerEvent) => void;

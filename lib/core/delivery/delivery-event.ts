@@ -153,7 +153,7 @@ export interface CountedVersion {
   readonly version: number;
 }
 
-/** @publicApi */
+/** What a server reports to its `on()` listeners about a delivery. @publicApi */
 export type DeliveryEvent =
   | HandledEvent
   | HandlerErrorEvent

@@ -1,5 +1,5 @@
 /**
- * The base of every error this package throws or rejects with. Branch on `code`, never on the message.
+ * The base of this package's errors that have a stable `code`. Branch on the code, never on the message.
  * @publicApi
  */
 export abstract class StanError extends Error {

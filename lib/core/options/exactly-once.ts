@@ -2,9 +2,9 @@ import { maxInt64DurationMs } from './bounds.js';
 import type { Resolved } from './read-options.js';
 import { Expect, ExpectDurationMs, ExpectGiven, ExpectOneOf } from './rules.js';
 
-/** @publicApi */
+/** The values of {@link VersionMode}. @publicApi */
 export const versionModes = ['every', 'latest'] as const;
-/** @publicApi */
+/** Whether a handler gets every version of an entity in order, or any version above the stored one. @publicApi */
 export type VersionMode = (typeof versionModes)[number];
 
 /** The longest stream, key or event id that is stored. Unit: characters. */

@@ -23,16 +23,16 @@ export const legalSubjectExpected = 'a legal subject, such as "orders:dead"';
 
 export const durableQueueNameExpected = 'a name without ":", not empty';
 
-/** @publicApi */
+/** The values of {@link AckMode}. @publicApi */
 export const ackModes = ['afterHandler', 'manual', 'onDelivery'] as const;
 
-/** @publicApi */
+/** When an event is acked: after its handler has succeeded, by `context.ack()`, or on arrival. @publicApi */
 export type AckMode = (typeof ackModes)[number];
 
-/** @publicApi */
+/** The values of {@link UndecodablePolicy}. @publicApi */
 export const undecodablePolicies = ['deadLetter', 'leave', 'ack'] as const;
 
-/** @publicApi */
+/** Whether an event that cannot be decoded is dead-lettered, left unacked, or acked and lost. @publicApi */
 export type UndecodablePolicy = (typeof undecodablePolicies)[number];
 
 /**

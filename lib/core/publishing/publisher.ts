@@ -284,7 +284,11 @@ interface PublisherSetup {
   readonly observer: {
     isOn(): boolean;
     inject(headers: Map<string, string>): void;
-    observe(attributes: PublishAttributes, send: (done: EmitOutcome['settle']) => void, done: EmitOutcome['settle']): void;
+    observe(
+      attributes: PublishAttributes,
+      send: (done: EmitOutcome['settle']) => void,
+      done: EmitOutcome['settle'],
+    ): void;
   };
   /** The connection's attributes for telemetry. */
   readonly connection: Omit<PublishAttributes, 'subject' | 'bytes' | 'headers' | 'receipt' | 'error'>;

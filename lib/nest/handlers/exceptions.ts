@@ -10,6 +10,11 @@ import { getThrowingPipe } from '../patches/pipe-errors.js';
 /**
  * Throw it from a handler that cannot handle the event yet, for example because it depends on an earlier one. The event
  * is not acked, and is not handled again before the delay has passed, even if the server redelivers it sooner.
+ * @example
+ * ```ts
+ * const response = await fetch('https://partner.example/prices');
+ * if (response.status === 429) throw new RetryLaterException(60_000, 'rate limited');
+ * ```
  * @publicApi
  */
 export class RetryLaterException extends RpcException {
@@ -79,6 +84,10 @@ export function isRetryLater(error: unknown): error is RetryLaterException {
 /**
  * Throw it from a handler when retrying cannot help. The event goes to the dead-letter subject; without one it stays
  * pending on the server, and this process does not retry it.
+ * @example
+ * ```ts
+ * if (ticket.price < 0) throw new NonRetriableException(`ticket ${ticket.id} has a negative price`);
+ * ```
  * @publicApi
  */
 export class NonRetriableException extends RpcException {

@@ -114,7 +114,10 @@ export class HandlerRunner {
 /** Shared by all handlers of a server. */
 interface RunnerSetup {
   /** The connection attributes for telemetry. */
-  readonly connection: Pick<HandleAttributes, 'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'>;
+  readonly connection: Pick<
+    HandleAttributes,
+    'clientId' | 'broker' | 'messagingSystem' | 'serverAddress' | 'serverPort'
+  >;
   /** Undefined if the app has set none. Called before each run, since an app can set them at any time. */
   readonly hooks: () => ProcessingHooks | undefined;
 }

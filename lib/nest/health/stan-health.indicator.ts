@@ -13,6 +13,11 @@ import { hasOldTerminus } from './terminus.js';
  * subscription is active; otherwise `down`. It opens no connection itself, but a check makes a client connect that was
  * created with `new` and would otherwise wait for its first event.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor
+ * @example
+ * ```ts
+ * const stan = app.get(StanHealthIndicator); // or inject it
+ * await app.get(HealthCheckService).check([() => stan.check('stan')]);
+ * ```
  * @publicApi
  */
 export class StanHealthIndicator {

@@ -137,14 +137,14 @@ export interface StanMongo<Session> {
   getImplicitSessionWarning?(): string | undefined;
 }
 
-/** @publicApi */
+/** The part of a `MongoClient` that `fromMongo()` needs. @publicApi */
 export interface MongoClientLike<Session> {
   connect(): Promise<unknown>;
   startSession(): Session;
   db(name?: string): unknown;
 }
 
-/** @publicApi */
+/** The part of a mongoose `Connection` that `fromMongoose()` needs. @publicApi */
 export interface MongooseConnectionLike<Session> {
   readonly db?: unknown;
   readonly readyState?: number;

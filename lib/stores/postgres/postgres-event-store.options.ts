@@ -1,8 +1,8 @@
 import { Expect, ExpectDurationMs, ExpectOneOf } from '../../core/options/rules.js';
 
-/** @publicApi */
+/** The values of {@link MigrateMode}. @publicApi */
 export const migrateModes = ['auto', 'check', 'off'] as const;
-/** @publicApi */
+/** Whether the store creates missing tables at the start, only checks for them, or does neither. @publicApi */
 export type MigrateMode = (typeof migrateModes)[number];
 
 /**

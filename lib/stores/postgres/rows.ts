@@ -1,7 +1,7 @@
 import type { EntityVersion, ParkedEvent, ParkedGap, ParkedStream } from '../../core/store/event-store.js';
 import { DatabaseError } from './database-error.js';
 
-/** @publicApi */
+/** A row of a query's result, by column name. @publicApi */
 export type SqlRow = Readonly<Record<string, unknown>>;
 
 /**

@@ -25,7 +25,7 @@ export interface StanSql<Tx> {
   readonly configuredIsolation?: string | undefined;
 }
 
-/** @publicApi */
+/** The options of an adapter that normally finds its library's pool by itself. @publicApi */
 export interface PoolOption {
   /** The pg `Pool` on which the library runs. Only needed if the start warns that the store cannot see it. */
   readonly pool?: object;

@@ -122,12 +122,12 @@ function drizzleQuery(text: string, values: readonly unknown[]): object {
   return statement;
 }
 
-/** @publicApi */
+/** The part of a Drizzle transaction that `fromDrizzle()` needs. @publicApi */
 export interface DrizzleTransactionLike {
   execute(query: never): PromiseLike<unknown>;
 }
 
-/** @publicApi */
+/** The part of a Drizzle database that `fromDrizzle()` needs. @publicApi */
 export interface DrizzleDatabaseLike<Tx extends DrizzleTransactionLike> {
   /** The underlying pool or client. */
   readonly $client?: unknown;

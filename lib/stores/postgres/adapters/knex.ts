@@ -40,12 +40,12 @@ function isCommitStatement(result: unknown): boolean {
   return typeof sql === 'string' && /^(COMMIT|RELEASE SAVEPOINT)\b/.test(sql) && response !== undefined;
 }
 
-/** @publicApi */
+/** The part of a Knex transaction that `fromKnex()` needs. @publicApi */
 export interface KnexTransactionLike {
   raw(text: string, bindings: never): PromiseLike<unknown>;
 }
 
-/** @publicApi */
+/** The part of a Knex instance that `fromKnex()` needs. @publicApi */
 export interface KnexLike<Tx extends KnexTransactionLike> {
   transaction<T>(work: (tx: Tx) => Promise<T>, config: { isolationLevel: 'read committed' }): Promise<T>;
 }

@@ -52,12 +52,12 @@ function kyselyQuery(sql: string, values: readonly unknown[]): object {
   return { sql, parameters: [...values], query, queryId: { queryId: 'nestjs-stan' } };
 }
 
-/** @publicApi */
+/** The part of a Kysely transaction that `fromKysely()` needs. @publicApi */
 export interface KyselyTransactionLike {
   executeQuery(query: never): Promise<{ rows: readonly unknown[] }>;
 }
 
-/** @publicApi */
+/** The part of a Kysely instance that `fromKysely()` needs. @publicApi */
 export interface KyselyLike<Tx extends KyselyTransactionLike> {
   transaction(): {
     setIsolationLevel(level: 'read committed'): { execute<T>(work: (tx: Tx) => Promise<T>): Promise<T> };

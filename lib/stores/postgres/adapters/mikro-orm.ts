@@ -55,12 +55,12 @@ interface MikroOrmConnection {
   getNativeClient?(): Promise<object>;
 }
 
-/** @publicApi */
+/** The part of MikroORM's `EntityManager` that `fromMikroOrm()` needs. @publicApi */
 export interface MikroOrmManagerLike {
   execute(text: string, values: unknown[], method: 'all'): Promise<unknown>;
 }
 
-/** @publicApi */
+/** The part of a MikroORM instance that `fromMikroOrm()` needs. @publicApi */
 export interface MikroOrmLike<Manager extends MikroOrmManagerLike> {
   readonly em: {
     fork(): {

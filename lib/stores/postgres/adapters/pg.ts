@@ -70,7 +70,7 @@ export function fromPg<Client extends PgClientLike>(
 /** A handler's `release()` would give the open transaction to the pool's next user. */
 const members = { release: () => undefined };
 
-/** @publicApi */
+/** The options of `fromPg()`. @publicApi */
 export class PgAdapterOptions {
   /**
    * Makes the store's own statements for each event prepared statements, which Postgres parses once per connection.
@@ -84,7 +84,7 @@ export class PgAdapterOptions {
   readonly pool?: object;
 }
 
-/** @publicApi */
+/** The part of pg's `PoolClient` that `fromPg()` needs. @publicApi */
 export interface PgClientLike {
   query(text: string, values?: unknown[]): Promise<{ rows: SqlRow[]; command: string }>;
   release(error?: Error | boolean): void;
@@ -92,7 +92,7 @@ export interface PgClientLike {
   removeListener?(event: 'error', listener: (error: Error) => void): unknown;
 }
 
-/** @publicApi */
+/** The part of pg's `Pool` that `fromPg()` needs. @publicApi */
 export interface PgPoolLike<Client extends PgClientLike> {
   connect(): Promise<Client>;
 }

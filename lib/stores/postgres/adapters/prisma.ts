@@ -30,7 +30,7 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
 /** Prisma's own default. One that the app has given to `PrismaClient` cannot be read. */
 const defaultTimeoutMs = 5_000;
 
-/** @publicApi */
+/** The part of Prisma's `TransactionClient` that `fromPrisma()` needs. @publicApi */
 export interface PrismaTransactionLike {
   $queryRawUnsafe(text: string, ...values: unknown[]): Promise<unknown>;
 }
@@ -39,7 +39,7 @@ function hasNoStrings(limits: unknown): boolean {
   return Object.values(limits as object).every((value) => typeof value !== 'string');
 }
 
-/** @publicApi */
+/** The options of `fromPrisma()`. @publicApi */
 export interface PrismaTransactionOptions {
   /** Unit: milliseconds. Prisma's default is 5000; keep it above the duration of your slowest handler. */
   readonly timeout?: number;
@@ -49,7 +49,7 @@ export interface PrismaTransactionOptions {
   readonly pool?: object;
 }
 
-/** @publicApi */
+/** The part of a `PrismaClient` that `fromPrisma()` needs. @publicApi */
 export interface PrismaClientLike<Tx extends PrismaTransactionLike> {
   $transaction<T>(
     work: (tx: Tx) => Promise<T>,

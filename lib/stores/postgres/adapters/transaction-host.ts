@@ -73,7 +73,7 @@ function checkDrizzle(host: TransactionHostLike<unknown>): string | undefined {
   );
 }
 
-/** @publicApi */
+/** The part of the `TransactionHost` of nestjs-cls that `fromTransactionHost()` needs. @publicApi */
 export interface TransactionHostLike<Tx> {
   readonly tx: Tx;
   withTransaction<T>(work: () => Promise<T>): Promise<T>;

@@ -71,12 +71,12 @@ function toTypeOrmRows(result: unknown): readonly SqlRow[] {
   return (isPair ? first : result) as SqlRow[];
 }
 
-/** @publicApi */
+/** The part of TypeORM's `EntityManager` that `fromTypeOrm()` needs. @publicApi */
 export interface TypeOrmManagerLike {
   query(text: string, values?: unknown[]): Promise<unknown>;
 }
 
-/** @publicApi */
+/** The part of TypeORM's `DataSource` that `fromTypeOrm()` needs. @publicApi */
 export interface TypeOrmDataSourceLike<Manager extends TypeOrmManagerLike> {
   transaction<T>(isolation: 'READ COMMITTED', work: (manager: Manager) => Promise<T>): Promise<T>;
 }
