@@ -59,13 +59,16 @@ export class EventClaims {
    * Returns true if another member has claimed the event. The message is then acked here as soon as that member has acked:
    * the server reopens a full window only for the member that sends the ack. Source: nats-streaming-server 0.25.6
    * server/server.go (processAck).
-   * @param takeOver - called if that member shuts down without finishing the event
+   * @param takeOver - called if that member shuts down without finishing the event, or if its claim has expired
    */
   intercept(message: DriverMessage, takeOver: (arrivedAtMs: number) => void): boolean {
     const claim = message.redelivered ? this.others.get(toKey(message)) : undefined;
-    if (claim === undefined || !this.isActive(claim)) return false;
+    if (claim === undefined || !this.hasBegun(claim)) return false;
+    const nowMs = this.clock.nowMs();
     if (claim.isAcked === true) message.ack();
-    else claim.skipped = { message, arrivedAtMs: this.clock.nowMs(), takeOver };
+    else claim.skipped = { message, arrivedAtMs: nowMs, takeOver };
+    // If this process was busy, the outcome of an expired claim may follow in the same socket read.
+    if (claim.untilMs <= nowMs) this.clock.after(1, () => this.onReleased(toKey(message)));
     return true;
   }
 
@@ -86,11 +89,13 @@ export class EventClaims {
     else if (type === 'failed') this.others.delete(key);
   }
 
-  private onClaim(key: string, { startsInMs, endsInMs }: Fields): void {
-    this.removeExpired(this.others);
+  private onClaim(key: string, { startsInMs, endsInMs, sentAt }: Fields): void {
+    this.removeExpired(this.others, keepExpiredMs);
     if (!hasTypes([], [startsInMs, endsInMs]) || this.others.size >= maxClaims) return;
     const nowMs = this.clock.nowMs();
-    const period = { fromMs: nowMs + (startsInMs as number), untilMs: nowMs + (endsInMs as number) };
+    // A busy process reads a claim late. Release 0.6.0 does not send `sentAt`.
+    const ageMs = typeof sentAt === 'number' ? Math.max(0, this.clock.epochMs() - sentAt) : 0;
+    const period = { fromMs: nowMs - ageMs + (startsInMs as number), untilMs: nowMs + (endsInMs as number) };
     this.others.set(key, { ...this.others.get(key), ...period });
   }
 
@@ -98,7 +103,7 @@ export class EventClaims {
     const claim = this.others.get(key);
     claim?.skipped?.message.ack();
     // The redelivery may already be on its way.
-    if (claim !== undefined && claim.skipped === undefined && this.isActive(claim)) claim.isAcked = true;
+    if (claim !== undefined && claim.skipped === undefined && this.hasBegun(claim)) claim.isAcked = true;
     else this.others.delete(key);
   }
 
@@ -114,24 +119,24 @@ export class EventClaims {
     for (const [key, period] of this.own) this.sendClaim(key, period);
   }
 
-  /** The times are relative, since the clocks of the members differ. */
+  /** The period is relative, so that clock skew between the members cannot shorten it. */
   private sendClaim(key: string, { fromMs, untilMs }: Period): void {
     const nowMs = this.clock.nowMs();
-    this.send('claim', { key, startsInMs: Math.floor(fromMs - nowMs), endsInMs: Math.ceil(untilMs - nowMs) });
+    const period = { startsInMs: Math.floor(fromMs - nowMs), endsInMs: Math.ceil(untilMs - nowMs) };
+    this.send('claim', { key, ...period, sentAt: Math.round(this.clock.epochMs()) });
   }
 
   private send(type: 'join' | 'claim' | ClaimOutcome, fields?: Fields): void {
     this.publish(Buffer.from(JSON.stringify({ type, sender: this.id, ...fields })));
   }
 
-  private isActive({ fromMs, untilMs }: Period): boolean {
-    const nowMs = this.clock.nowMs();
-    return fromMs <= nowMs && nowMs < untilMs;
+  private hasBegun({ fromMs }: Period): boolean {
+    return fromMs <= this.clock.nowMs();
   }
 
-  private removeExpired(claims: Map<string, Period>): void {
+  private removeExpired(claims: Map<string, Period>, graceMs = 0): void {
     const nowMs = this.clock.nowMs();
-    for (const [key, { untilMs }] of claims) if (untilMs <= nowMs) claims.delete(key);
+    for (const [key, { untilMs }] of claims) if (untilMs + graceMs <= nowMs) claims.delete(key);
   }
 }
 
@@ -153,6 +158,9 @@ interface Claim extends Period {
 function toKey({ subject, sequence, timestampNs }: DriverMessage): string {
   return `${subject} ${sequence} ${timestampNs}`;
 }
+
+/** A busy process may read a redelivery after its claim has expired. */
+const keepExpiredMs = 60_000;
 
 /** Any client can publish claims, so their memory is bounded. */
 const maxClaims = 10_000;

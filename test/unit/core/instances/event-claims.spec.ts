@@ -21,10 +21,17 @@ async function startBacklog(sequence: number, options: StanSubscriptionOptions =
     for (const listener of listeners) listener(subject, data);
   };
   const join = (group = 'orders') => {
-    const link = { isUp: true, restore: (): void => undefined };
+    const unread: (() => void)[] = [];
+    const read = () => {
+      for (const receive of unread.splice(0)) receive();
+    };
+    const link = { isUp: true, isBusy: false, read, restore: (): void => undefined };
     const driver: Pick<Driver, 'openDiscovery' | 'on'> = {
       openDiscovery: (subject, onMessage) => {
-        listeners.push((target, data) => void (link.isUp && target === subject && onMessage(data)));
+        listeners.push((target, data) => {
+          if (link.isUp && target === subject) unread.push(() => onMessage(data));
+          if (!link.isBusy) read();
+        });
         return (data) => void (link.isUp && publish(subject, data));
       },
       on: (listener) => {
@@ -124,6 +131,43 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     expect(group.peer.runs).toEqual([]);
   });
 
+  it('is skipped by a member that was busy when the claim arrived', async () => {
+    const { clock, peer, finishRun } = await startBacklog(40);
+    peer.link.isBusy = true;
+    await finishRun();
+    await clock.advance(5_000);
+    peer.link.read();
+    await clock.advance(5_000);
+    await peer.arrive(41, redelivery);
+    await clock.advance(1_000);
+    expect(peer.runs).toEqual([]);
+  });
+
+  it('is only acked by a member that reads the redelivery and the ack after the claim has expired', async () => {
+    const { clock, peer, finishRun } = await startBacklog(41);
+    peer.link.isBusy = true;
+    await clock.advance(15_000);
+    await finishRun();
+    await clock.advance(10_000);
+    const message = await peer.arrive(41, redelivery);
+    peer.link.read();
+    await clock.advance(1_000);
+    expect([peer.runs.length, message.acks]).toEqual([0, 1]);
+  });
+
+  it.each(['before', 'after'])(
+    'is not acked by a member that receives it %s its run fails, and runs again',
+    async (when) => {
+      const { clock, owner, peer } = await startBacklog(41);
+      await clock.advance(10_000);
+      const skipped = when === 'before' ? [await peer.arrive(41, redelivery)] : [];
+      await owner.lastRun().fail(new Error('no'));
+      const next = await peer.arrive(41, { redeliveryCount: skipped.length + 1 });
+      expect([...skipped, next].filter(({ acks }) => acks > 0)).toEqual([]);
+      expect(peer.runs).toMatchObject([{ sequence: 41 }]);
+    },
+  );
+
   it('runs in another member after it has failed', async () => {
     const { clock, owner, peer } = await startBacklog(41);
     await owner.lastRun().fail(new Error('no'));
@@ -140,6 +184,7 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     owner.link.isUp = false;
     await clock.advance(ms);
     await peer.arrive(41, redelivery);
+    await clock.advance(2);
     expect(peer.runs).toHaveLength(1);
   });
 
