@@ -219,6 +219,11 @@ export class DeliveryPipeline {
     this.extendable?.release(messages);
   }
 
+  /** See `ExtendableAckWait`. */
+  shareSurplus(): void {
+    this.extendable?.shareSurplus();
+  }
+
   /** See `Scheduler.isIdle()`. */
   isIdle(): boolean {
     return this.scheduler.isIdle();
@@ -237,6 +242,11 @@ export class DeliveryPipeline {
   /** Call it when a lost connection is back. */
   reconnected(): void {
     this.extendable?.onReconnect();
+  }
+
+  /** Another member has the running events too, so they must not be retried here. */
+  takenOver(): void {
+    for (const { event } of this.runner.running.keys()) event.endAckWait(this.setup.clock.nowMs());
   }
 
   /** Like `pause()`, but permanent. Parked and replayed events stay at their source. */

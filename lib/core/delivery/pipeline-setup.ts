@@ -47,6 +47,8 @@ export interface DeliveryPipelineSetup {
   readonly claims?: EventClaims | undefined;
   /** See `DriverSubscription.peers`. Returns undefined while the subscription is closed. */
   readonly getPeers?: () => GroupPeers | undefined;
+  /** See `DriverSubscription`. */
+  readonly hasWaitingMember?: () => Promise<boolean> | undefined;
   /** Called when `DeliveryPipeline.demand()` may have grown. */
   readonly onDemand?: () => void;
   /** Must not throw. */

@@ -186,6 +186,11 @@ export class TrackedEvent implements PendingMessage {
     this.owner.onRenewed(this);
   }
 
+  /** The server has ended the ack wait early. */
+  endAckWait(nowMs: number): void {
+    this.ackWaitFromMs = Math.min(this.ackWaitFromMs, nowMs - this.owner.ackWaitMs);
+  }
+
   /** Excludes one arrival from the count of failed deliveries. */
   discount(): void {
     this.renewalCount += 1;

@@ -13,15 +13,17 @@ import type { TrackedEvent } from '../tracked-event.js';
  * The policy for a broker with in-progress acks and naks.
  *
  * An event that waits for a slot is normally shared by letting its ack wait run out. If it returns here, it has kept its
- * position. There are two exceptions:
+ * position. There are three exceptions:
  * - With `perKey` it is nakked, since it would otherwise block the queue of its key.
  * - A long job without retry records would use up `maxDeliveries` that way. So it is extended until another instance has
  *   a free slot, and then released, together with the count of its deliveries that ran no handler.
+ * - Events that were fetched only to be sorted are released in the same way, as soon as another instance waits for work.
  */
 export class ExtendableAckWait extends AckWaitPolicy {
   /** A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. */
   private readonly keepsRuns: boolean;
   private readonly extensions: PeriodicTask;
+  private readonly surplusChecks: PeriodicTask;
   /** The events that the last round of extensions has left out. */
   private unextended: ReadonlySet<TrackedEvent> = new Set();
   /** The events that other instances have released, by sequence, oldest first. */
@@ -39,6 +41,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     const isPunctual = timeoutMs !== undefined;
     const intervalMs = Math.min(ackWaitMs / extensionsPerAckWait, isPunctual ? maxIntervalMs : Infinity);
     this.extensions = new PeriodicTask({ clock, intervalMs, isPunctual, run: () => this.extendAll() });
+    this.surplusChecks = new PeriodicTask({ clock, intervalMs: surplusCheckMs, run: () => this.releaseSurplus() });
   }
 
   /** The queue of a key may outlast the ack wait, like a rate limit. */
@@ -127,7 +130,13 @@ export class ExtendableAckWait extends AckWaitPolicy {
     void this.extensions.runNow();
   }
 
+  /** Offers the queued events to the other instances, until the queue is empty. */
+  shareSurplus(): void {
+    this.surplusChecks.start();
+  }
+
   close(): void {
+    this.surplusChecks.stop();
     this.extensions.stop();
   }
 
@@ -181,25 +190,33 @@ export class ExtendableAckWait extends AckWaitPolicy {
   private async releaseToIdlePeer(): Promise<void> {
     const peers = this.setup.getPeers?.();
     if (peers === undefined || this.listOverdue().length === 0 || !(await peers.hasIdleMember())) return;
-    const events = this.waitsForLongLimit() ? [] : this.listOverdue();
+    if (!this.waitsForLongLimit()) this.handOver(this.listOverdue());
+  }
+
+  private async releaseSurplus(): Promise<void> {
+    if (!this.table.listHere().some(({ state }) => state === 'queued')) this.surplusChecks.stop();
+    if (this.waitsForLongLimit() || this.listOverdue(surplusCheckMs / 2).length === 0) return;
+    // The newest events go too, or they would overtake the rest of their lane.
+    if ((await this.setup.hasWaitingMember?.()) === true) this.handOver(this.listOverdue(-Infinity));
+  }
+
+  private handOver(events: readonly TrackedEvent[]): void {
     if (events.length === 0) return;
     // The delivery that ends now has run no handler either.
-    peers.announceRelease(
-      events.map(({ message: { sequence, timestampNs }, renewals }) => ({
-        sequence,
-        timestampNs,
-        renewals: renewals + 1,
-      })),
-    );
+    for (const event of events) event.discount();
+    this.setup
+      .getPeers?.()
+      ?.announceRelease(
+        events.map(({ message: { sequence, timestampNs }, renewals }) => ({ sequence, timestampNs, renewals })),
+      );
     this.sendBack(events);
   }
 
   /** Once the ack wait of an event is over, a nak could take it from another instance. */
-  private listOverdue(): TrackedEvent[] {
-    const { options, clock } = this.setup;
-    const nowMs = clock.nowMs();
+  private listOverdue(maxWaitMs = this.setup.options.ackWaitMs / 2): TrackedEvent[] {
+    const nowMs = this.setup.clock.nowMs();
     const isOverdue = (event: TrackedEvent): boolean =>
-      maySendBack(event) && nowMs - event.arrivedAtMs > options.ackWaitMs / 2 && event.ackWaitLeftMs(nowMs) > 0;
+      maySendBack(event) && nowMs - event.arrivedAtMs > maxWaitMs && event.ackWaitLeftMs(nowMs) > 0;
     return this.getBacklog().listWaitingForSlot().filter(isOverdue);
   }
 
@@ -234,5 +251,7 @@ const maxIntervalMs = 5_000;
 
 /** How many deferred events wait in the process, as a multiple of `maxInFlight`. Further ones wait on the server. */
 const maxHeldWindows = 16;
+
+const surplusCheckMs = 1_000;
 
 const maxReleased = 10_000;

@@ -16,6 +16,9 @@ export class AckSender implements MessageAcks {
   /** The messages that were extended in this tick, and the confirmation that they share. */
   private extending: { readonly messages: JetStreamMessage[]; readonly confirmed: Promise<boolean> } | undefined;
   private hasSentDelayedNak = false;
+  private isDetached = false;
+  /** The ack waits that would have ended by this time were cut short. */
+  private expiredUntilMs = -Infinity;
   private isClosed = false;
 
   constructor(
@@ -23,6 +26,7 @@ export class AckSender implements MessageAcks {
     inboxName: string,
     private readonly requests: PullRequests,
     private readonly host: RequestHost,
+    private readonly hasOtherMembers: () => boolean,
   ) {
     this.confirmations = new AckConfirmations(request.subject, `${inboxName}.acks`, host);
   }
@@ -53,8 +57,7 @@ export class AckSender implements MessageAcks {
     if (this.isClosed) return false;
     this.hasSentDelayedNak ||= text !== ackText && text !== nakText;
     message.isNakked ||= text !== ackText;
-    // After the ack wait the server redelivers anyway, and a nak would take the event from the member that has it by then.
-    const untilMs = text === nakText ? message.arrivedAtMs + this.request.ackWaitMs : Infinity;
+    const untilMs = text === ackText ? Infinity : message.arrivedAtMs + this.request.ackWaitMs;
     const isSent = this.send(message.reply, text, untilMs);
     this.requests.settled(message);
     return isSent;
@@ -72,15 +75,25 @@ export class AckSender implements MessageAcks {
     return !isNakked && !this.isClosed && this.host.isReady() && this.send(reply, inProgressText);
   }
 
+  /** Call it when the connection is lost. Naks then wait for `flushBufferedAcks()`, when the other members are known. */
+  detach(): void {
+    this.isDetached = true;
+  }
+
+  /** Call it when another member has made the server redeliver all unacked events. */
+  expireAckWaits(): void {
+    this.expiredUntilMs = this.host.clock.nowMs() + this.request.ackWaitMs;
+  }
+
   flushBufferedAcks(): void {
-    const nowMs = this.host.clock.nowMs();
-    for (const [reply, text, untilMs] of this.bufferedAcks.splice(0))
-      if (nowMs < untilMs) this.send(reply, text, untilMs);
+    this.isDetached = false;
+    for (const [reply, text, untilMs] of this.bufferedAcks.splice(0)) this.send(reply, text, untilMs);
   }
 
   /** Naks the unacked events and returns their number. Nothing is sent afterwards. */
   close(): number {
     this.isClosed = true;
+    this.flushBufferedAcks();
     this.confirmations.close();
     const unacked = this.requests.takeUnacked();
     for (const { reply } of unacked) this.send(reply, nakText);
@@ -101,14 +114,18 @@ export class AckSender implements MessageAcks {
     }
   }
 
-  /** @param untilMs - how long it may stay in the buffer */
+  /** @param untilMs - for a nak, the end of the event's ack wait */
   private send(reply: string, text: Uint8Array, untilMs = Infinity): boolean {
     const connection = this.host.connection();
-    if (connection === undefined || !this.host.isReady()) {
+    if (connection === undefined || !this.host.isReady() || (this.isDetached && untilMs < Infinity)) {
       // An ack stays valid after a reconnect, since it belongs to the consumer and not to the connection.
       if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text, untilMs]);
       return true;
     }
+    // After the ack wait the server redelivers anyway, and a nak would take the event from the member that has it by then.
+    // Without other members, a late nak is still useful for its delay.
+    const isLate = untilMs <= Math.max(this.host.clock.nowMs(), this.expiredUntilMs);
+    if (isLate && (text === nakText || this.hasOtherMembers())) return true;
     try {
       connection.publish(reply, text);
       return true;

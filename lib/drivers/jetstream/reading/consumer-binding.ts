@@ -21,6 +21,7 @@ import { priorityGroup } from './pinned-client.js';
 import { heartbeatMs } from './pull-requests.js';
 import type { PullRequests, RequestHost } from './pull-requests.js';
 import type { Resequencer } from './resequencer.js';
+import { getSoleReader } from './service-consumer.js';
 import { SkippedEvents } from './skipped-events.js';
 import type { StreamIndex } from './stream-index.js';
 
@@ -75,6 +76,9 @@ export class ConsumerBinding {
   private expectedDeliveries: number;
   private hadEvents: boolean | undefined;
   private hadPendingEvents = false;
+  /** Whether a reconnect has found that the consumer made deliveries which did not arrive here. */
+  private hasDeliveredElsewhere = false;
+  private wasSoleReader = false;
   private checking: Promise<void> | undefined;
 
   constructor(
@@ -108,6 +112,11 @@ export class ConsumerBinding {
 
   get isPaused(): boolean {
     return this.notices.isPaused;
+  }
+
+  /** The members that read an external consumer do not announce themselves, so only their deliveries show them. */
+  get hasOtherMembers(): boolean {
+    return this.request.queueGroup !== undefined && (this.subscription.group?.hasPeers ?? this.hasDeliveredElsewhere);
   }
 
   /** Finds or creates the consumer. Rejects with a `JetStreamApiError`. */
@@ -240,6 +249,7 @@ export class ConsumerBinding {
     this.idleChecks.requireFullCheck();
     const lookup = await followed.find();
     const { stream, consumer: found } = lookup;
+    if (!isReading && found !== undefined) this.checkTakeover(found);
     let newStart: NewStart | undefined;
     const startAt = async (): Promise<AbsoluteStart> => {
       newStart = await followed.start(lookup);
@@ -277,7 +287,10 @@ export class ConsumerBinding {
       this.ackPendingLimit.check(consumer, this.subscription.requests.unackedCount());
     followed.follow(lookup, consumer, { isMadeHere: isNew, isReading });
     this.subscription.acks.follow(stream.config.name, consumer);
+    this.wasSoleReader = getSoleReader(consumer.config) === clientId;
     this.hadEvents ??= hasEvents(consumer);
+    if (!isReading && !isFirst)
+      this.hasDeliveredElsewhere ||= consumer.delivered.consumer_seq > this.expectedDeliveries;
     if (!isReading) this.expectedDeliveries = consumer.delivered.consumer_seq;
     this.stream = stream.config;
     if (isFirst) this.onFirstBind(consumer);
@@ -302,6 +315,14 @@ export class ConsumerBinding {
     if (unsent !== undefined && skipped.hasReachedLimit(stream)) gaps.push(unsent);
     else if (unsent !== undefined && isFirst) this.request.onRemoved?.(unsent);
     this.request.onLost?.(gaps);
+  }
+
+  /** An instance that starts while the sole reader is disconnected assumes a crash, and recovers the pending events. */
+  private checkTakeover({ config }: ConsumerInfo): void {
+    const reader = getSoleReader(config);
+    if (!this.wasSoleReader || reader === undefined || reader === this.host.clientId) return;
+    this.subscription.acks.expireAckWaits();
+    this.request.onTakenOver?.();
   }
 
   private onFirstBind(consumer: ConsumerInfo): void {

@@ -312,9 +312,9 @@ export class PullRequests {
     if (batch > 0) this.sendPull(batch, pullExpiresMs);
   }
 
-  /** Requests one event whatever the credit. The request is brief, since it is meant for an event that is already due. */
-  pullExtra(): void {
-    if (this.cancelPause === undefined) this.sendPull(1, extraPullExpiresMs, { hasHeartbeats: false });
+  /** Requests events whatever the credit. The request is brief, since it is meant for events that are already due. */
+  pullExtra(count = 1): void {
+    if (this.cancelPause === undefined) this.sendPull(count, extraPullExpiresMs, { hasHeartbeats: false });
   }
 
   /** Pulls without `max_bytes`, for an event that exceeds a lowered `max_payload` or the consumer's limit. */

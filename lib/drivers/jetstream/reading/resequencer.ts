@@ -2,13 +2,17 @@ import type { DriverMessage, DriverSubscriptionRequest } from '../../../core/dri
 import { queueMicrotask, realTimeOf } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { ConsumerInfo } from '../jetstream-api.js';
+import type { PullRequests } from './pull-requests.js';
 
-/** How long the first redelivery waits for the others. Deferred events are pending too, but do not arrive. */
+/** How long the held events wait for the next batch. Deferred events are pending too, but do not arrive. */
 const maxHoldMs = 500;
 
 /**
  * Collects the events that were pending when a subscription started, and passes them on in stored order. The server does
  * not keep their order when a client leaves [JS-CONS-7].
+ *
+ * Each round trip doubles the number of held events. A single request for all of them would get a new event in place of
+ * each deferred one, however few the handler can start.
  */
 export class Resequencer {
   /** `undefined` while events are passed on as they arrive. */
@@ -18,7 +22,8 @@ export class Resequencer {
   private cancelTimer: (() => void) | undefined;
 
   constructor(
-    private readonly request: Pick<DriverSubscriptionRequest, 'maxInFlight' | 'ackWaitMs'>,
+    private readonly request: Pick<DriverSubscriptionRequest, 'maxInFlight' | 'ackWaitMs' | 'onSurplus'>,
+    private readonly requests: Pick<PullRequests, 'isRequesting' | 'pullExtra'>,
     private readonly clock: Clock,
     private readonly deliver: (message: DriverMessage) => void,
   ) {}
@@ -45,8 +50,12 @@ export class Resequencer {
     // The server sends a new event only when no redelivery is due.
     const isNew = message.sequence > this.lastSentSequence;
     if (!isNew) this.missingCount -= 1;
-    if (isNew || this.missingCount === 0 || held.length >= this.request.maxInFlight) this.flush();
-    else if (held.length === 1) this.flushLater();
+    const batch = Math.min(held.length, this.missingCount, this.request.maxInFlight - held.length);
+    if (isNew || batch <= 0) this.flush();
+    else if (!this.requests.isRequesting()) {
+      this.requests.pullExtra(batch);
+      this.flushLater();
+    } else if (held.length === 1) this.flushLater();
   }
 
   /** Drops the held events. The subscription naks them. */
@@ -57,14 +66,16 @@ export class Resequencer {
 
   private flushLater(): void {
     const { clock, request } = this;
+    this.cancelTimer?.();
     // The harness's `settle()` does not wait for timers, and its broker sends a batch in one write.
     if (realTimeOf(clock) !== clock) queueMicrotask(() => this.flush());
-    else this.cancelTimer = clock.after(Math.min(maxHoldMs, request.ackWaitMs / 20), () => this.flush());
+    else this.cancelTimer = clock.after(Math.min(maxHoldMs, request.ackWaitMs / 10), () => this.flush());
   }
 
   private flush(): void {
     const { held = [] } = this;
     this.close();
     for (const message of held.sort((a, b) => a.sequence - b.sequence)) this.deliver(message);
+    this.request.onSurplus?.();
   }
 }

@@ -182,6 +182,44 @@ describe('the waiting events of a long job', () => {
   });
 });
 
+describe('events that were fetched only to be sorted', () => {
+  async function fetchSurplus() {
+    const peer = { isWaiting: false };
+    const options = { timeoutMs: false, ackWaitMs: 600_000 };
+    const instance = createInstance(options, { hasWaitingMember: async () => peer.isWaiting });
+    await instance.deliver([1, 2, 3]);
+    instance.pipeline.shareSurplus();
+    return { instance, peer };
+  }
+
+  it('are kept until another instance waits for work, and then released in order', async () => {
+    const { instance, peer } = await fetchSurplus();
+    await instance.clock.advance(10_000);
+    expect(instance.sent.released).toEqual([]);
+    peer.isWaiting = true;
+    await instance.clock.advance(1_000);
+    expect(instance.sent.released).toEqual([2, 3]);
+  });
+
+  it('lose no delivery if they return to the same instance', async () => {
+    const { instance, peer } = await fetchSurplus();
+    peer.isWaiting = true;
+    await finishAfter(instance, 1_000);
+    await instance.deliver([2], 1);
+    await instance.lastRun().fail(new Error('no'));
+    expect(instance.eventsOf('handlerError')).toMatchObject([{ sequence: 2, deliveries: 1 }]);
+  });
+
+  it('do not cause the release of a later backlog', async () => {
+    const { instance, peer } = await fetchSurplus();
+    for (let count = 0; count < 3; count += 1) await finishAfter(instance, 1_000);
+    peer.isWaiting = true;
+    await instance.deliver([4, 5]);
+    await instance.clock.advance(10_000);
+    expect(instance.sent.released).toEqual([]);
+  });
+});
+
 it('an instance is idle while it is open, has a free slot and is not throttled', async () => {
   const instance = createInstance();
   const seen = [instance.pipeline.isIdle()];

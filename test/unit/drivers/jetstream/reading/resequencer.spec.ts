@@ -4,16 +4,28 @@ import { Resequencer } from '../../../../../lib/drivers/jetstream/reading/resequ
 import { FakeClock, settled } from '../../../../support/fake-clock.js';
 import { makeMessage } from '../../../../support/pipeline-harness.js';
 
-/** The events 1 to 3 are pending. */
-function createResequencer({ maxInFlight = 64, clock = new FakeClock() } = {}) {
+/** The first `pending` events are pending, and one event has been requested. */
+function createResequencer({ pending = 3, maxInFlight = 64, clock = new FakeClock() } = {}) {
   const delivered: number[] = [];
   const request = { maxInFlight, ackWaitMs: 30_000 };
-  const resequencer = new Resequencer(request, clock, ({ sequence }) => delivered.push(sequence));
-  resequencer.start({ num_ack_pending: 3, delivered: { stream_seq: 3, consumer_seq: 3 } });
-  const send = (...sequences: number[]) => {
-    for (const sequence of sequences) resequencer.accept(makeMessage(sequence));
+  const batches: number[] = [];
+  let outstanding = 1;
+  const requests = {
+    isRequesting: () => outstanding > 0,
+    pullExtra: (count = 1) => {
+      batches.push(count);
+      outstanding += count;
+    },
   };
-  return { resequencer, clock, delivered, send };
+  const resequencer = new Resequencer(request, requests, clock, ({ sequence }) => delivered.push(sequence));
+  resequencer.start({ num_ack_pending: pending, delivered: { stream_seq: pending, consumer_seq: pending } });
+  const send = (...sequences: number[]) => {
+    for (const sequence of sequences) {
+      outstanding -= 1;
+      resequencer.accept(makeMessage(sequence));
+    }
+  };
+  return { resequencer, clock, delivered, batches, send };
 }
 
 it('sorts the pending events once all have arrived, and passes later deliveries on at once', () => {
@@ -24,6 +36,22 @@ it('sorts the pending events once all have arrived, and passes later deliveries 
   expect(delivered).toEqual([1, 2, 3, 4, 1]);
   expect(resequencer.isComplete).toBe(true);
   expect(clock.pendingCount()).toBe(0);
+});
+
+it('doubles the held events with each round trip, and waits for each batch', async () => {
+  const { clock, delivered, batches, send } = createResequencer({ pending: 10 });
+  for (const batch of [[10], [9], [8, 7], [6, 5, 4, 3], [2, 1]]) {
+    await clock.advance(400);
+    send(...batch);
+  }
+  expect(batches).toEqual([1, 2, 4, 2]);
+  expect(delivered).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+});
+
+it('requests no more than maxInFlight allows', () => {
+  const { batches, send } = createResequencer({ pending: 10, maxInFlight: 3 });
+  send(3, 2, 1);
+  expect(batches).toEqual([1, 1]);
 });
 
 it('stops waiting for a pending event when a new event arrives', () => {

@@ -1,0 +1,53 @@
+import { expect, it } from 'vitest';
+
+import { AckSender } from '../../../../../lib/drivers/jetstream/reading/ack-sender.js';
+import { ackText, nakText } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
+import { FakeClock } from '../../../../support/fake-clock.js';
+
+const delayedNak = '-NAK {"delay":1000}';
+
+/** `respond()` sends each kind of response for an event that arrives now. */
+function createSender(hasOtherMembers: boolean) {
+  const sent: string[] = [];
+  const clock = new FakeClock();
+  const link = { isUp: true };
+  const connection = { publish: (_reply: string, text: Buffer) => sent.push(text.toString()) };
+  const host = { clock, isReady: () => link.isUp, connection: () => connection };
+  const [request, requests] = [{ ackWaitMs: 30_000 }, { settled: () => undefined }];
+  const sender = new AckSender(request as never, 'inbox', requests as never, host as never, () => hasOtherMembers);
+  const message = { reply: 'reply', arrivedAtMs: clock.nowMs() };
+  const respond = () => {
+    for (const text of [ackText, nakText, Buffer.from(delayedNak)]) sender.respond(message as never, text);
+  };
+  return { sender, clock, link, sent, respond };
+}
+
+it.each([
+  ['sends all buffered naks within the ack wait', 29_999, true, ['+ACK', '-NAK', delayedNak]],
+  ['drops all buffered naks after the ack wait', 30_000, true, ['+ACK']],
+  ['still sends a late delay if there is no other member', 30_000, false, ['+ACK', delayedNak]],
+])('a reconnect %s', async (_title, downMs, hasOtherMembers, expected) => {
+  const { sender, clock, link, sent, respond } = createSender(hasOtherMembers);
+  link.isUp = false;
+  respond();
+  await clock.advance(downMs);
+  link.isUp = true;
+  sender.flushBufferedAcks();
+  expect(sent).toEqual(expected);
+});
+
+it('a run that fails after its ack wait sends no nak if there are other members', async () => {
+  const { clock, sent, respond } = createSender(true);
+  await clock.advance(30_000);
+  respond();
+  expect(sent).toEqual(['+ACK']);
+});
+
+it('a nak right after a reconnect is dropped if another member turns out to have the event', () => {
+  const { sender, sent, respond } = createSender(true);
+  sender.detach();
+  respond();
+  sender.expireAckWaits();
+  sender.flushBufferedAcks();
+  expect(sent).toEqual(['+ACK']);
+});
