@@ -31,6 +31,7 @@ const programs = [
     name,
   })),
   ...['groups', 'requests', 'stores', 'reports', 'types'].map((name) => ({ release: '0.5.0', name })),
+  ...['emit', 'search', 'outbox', 'nest', 'types'].map((name) => ({ release: '0.6.0', name })),
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
