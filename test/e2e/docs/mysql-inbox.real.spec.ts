@@ -110,6 +110,28 @@ describe.skipIf(mysql === undefined)(`${path} (${reason})`, async () => {
     expect(await readPaid()).toEqual([20, 0]);
   });
 
+  it.for([
+    ['a table', ['LOCK TABLES orders READ LOCAL']],
+    ['a row', ['BEGIN', 'SELECT * FROM orders FOR UPDATE']],
+  ])('times out without leaving a waiting session while %s is locked', async ([, statements]) => {
+    const backup = await pool.getConnection();
+    cleanUpAfterTest(() => backup.destroy());
+    for (const statement of statements) await backup.query(statement);
+    // The server's limit is then 1 s. The client's timer is stopped, so that a slow machine cannot let it win.
+    const impatient = new MysqlInbox(pool, 10, 2_000);
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    cleanUpAfterTest(() => void vi.useRealTimers());
+    const work = async (tx) => {
+      const [limits] = await tx.query('SELECT @@lock_wait_timeout AS tables, @@innodb_lock_wait_timeout AS records');
+      expect(limits).toEqual([{ tables: 1, records: 1 }]);
+      await add(tx);
+    };
+    await expect(impatient.transaction(work)).rejects.toMatchObject({ name: 'TimeoutError' });
+
+    const [sessions] = await backup.query('SHOW PROCESSLIST');
+    expect(sessions.filter(({ Info, State }) => Info?.startsWith('UPDATE') && /lock|updating/.test(State))).toEqual([]);
+  });
+
   it('rejects an id that the column would cut off', async () => {
     const record = store.transaction((tx) => store.recordInbox(tx, 'orders', 'x'.repeat(1_401), Date.now()));
     await expect(record).rejects.toThrow(/too long/);
