@@ -1,5 +1,6 @@
 // Runs a grid of ordinary handler options and workloads on both brokers, in virtual time, on the last release and on this
 // checkout. It compares runs, order, finishing time, warnings, health and idle traffic, and exits with 1 if any is worse.
+// The cell 'postgres / objects' compares the database objects that both create.
 //
 //   --baseline FOLDER   a built checkout; by default the last release is built from the git history
 //   --candidate FOLDER  a built checkout; by default this one, after `npm run build`
@@ -15,6 +16,7 @@ import { parseArgs } from 'node:util';
 
 import { listCells } from './release-grid/cells.mjs';
 import { findRegressions } from './release-grid/compare.mjs';
+import { compareDatabaseObjects, databaseCell } from './release-grid/database-objects.mjs';
 import { findLastRelease } from './release-grid/last-release.mjs';
 
 const root = join(import.meta.dirname, '..');
@@ -38,6 +40,7 @@ async function main() {
     },
   });
   const cells = listCells(values.only);
+  if (new RegExp(values.only).test(databaseCell)) cells.push({ name: databaseCell });
   if (cells.length === 0)
     throw new Error(`no cell matches "${values.only}"; a name is like "${listCells('')[0].name}"`);
   const candidate = resolveBuilt(values.candidate);
@@ -48,8 +51,11 @@ async function main() {
   let betterCount = 0;
   for (const { name } of cells) {
     const isAccepted = ({ what }) => values.accept.some((pattern) => new RegExp(pattern).test(`${name}: ${what}`));
-    const worse = findRegressions(before[name], after[name]).filter((regression) => !isAccepted(regression));
-    const better = findRegressions(after[name], before[name]);
+    const [regressions, better] =
+      name === databaseCell
+        ? [await compareDatabaseObjects(baseline, candidate), []]
+        : [findRegressions(before[name], after[name]), findRegressions(after[name], before[name])];
+    const worse = regressions.filter((regression) => !isAccepted(regression));
     for (const { what, from, to } of worse) console.log(`WORSE  ${name}: ${what}: ${from} -> ${to}`);
     if (values.verbose)
       for (const { what, from, to } of better) console.log(`better ${name}: ${what}: ${to} -> ${from}`);
