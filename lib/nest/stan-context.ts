@@ -30,6 +30,8 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /** Not named `headers`, by which monitoring agents recognize an HTTP request. */
   private mergedHeaders: ReadonlyMap<string, string> | undefined = undefined;
   private readonly batchScope: BatchScope | undefined;
+  /** @internal */
+  private readonly onAck: ((delivery: HandlerDelivery) => void) | undefined;
   /** Set once this run has added to a batch, or if it is a rerun. @internal */
   batchRun: BatchRun | undefined = undefined;
   /** Whether the transport is waiting for the handler's promise. @internal */
@@ -38,9 +40,15 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   filtered: { readonly error: unknown; hasFilterFailed: boolean } | undefined = undefined;
 
   /** @internal */
-  constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {
+  constructor(
+    delivery: HandlerDelivery,
+    transaction?: unknown,
+    batchScope?: BatchScope,
+    onAck?: (delivery: HandlerDelivery) => void,
+  ) {
     super(transaction === undefined ? [delivery] : [delivery, transaction]);
     this.batchScope = batchScope;
+    this.onAck = onAck;
   }
 
   /**
@@ -155,10 +163,11 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /**
    * Acknowledges the event. For the ack mode `'manual'`; in the other modes the transport does it. Never throws, and a
    * second call has no effect. If the session has closed or was lost, the ack is not sent: a warning is logged, and the
-   * server redelivers the event.
+   * server redelivers the event. If no `ackMode` is set, the handler's first call logs a warning.
    */
   ack(): void {
     this.args[0].ack();
+    this.onAck?.(this.args[0]);
   }
 
   /** Whether the event has been acked, by the handler or by the transport. */

@@ -158,7 +158,7 @@ interface Packet {
 
 const packetFields: ReadonlySet<string> = new Set(['pattern', 'data', 'id', 'metadata', 'headers']);
 
-function hasPatternAndData(value: unknown): value is Packet {
+export function hasPatternAndData(value: unknown): value is Packet {
   return typeof value === 'object' && value !== null && 'pattern' in value && 'data' in value;
 }
 

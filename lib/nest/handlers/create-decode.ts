@@ -8,15 +8,21 @@ import type { SubscribableHandler } from './subscribable-handler.js';
 /**
  * Returns the function that decodes a handler's events: it deserializes, then validates and upcasts if the handler has
  * a contract. The result is a {@link DecodedEvent} if the deserializer also returned headers.
+ * @param checkJson - called with each payload that is parsed without a deserializer, before it is validated
  */
 export function createDecode(
   { contract, cron, options }: SubscribableHandler,
   decoder: Decoder,
+  checkJson?: (subject: string, payload: unknown) => void,
 ): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text' | 'headerText'>) => unknown {
   if (cron !== undefined && options.inbox?.id === 'header') return decodeCronEvent;
   const decode: (message: Pick<DriverMessage, 'subject' | 'data' | 'text' | 'headerText'>) => unknown =
     decoder === jsonCodec || cron !== undefined
-      ? decodeJsonMessage
+      ? (message) => {
+          const payload = decodeJsonMessage(message);
+          if (cron === undefined) checkJson?.(message.subject, payload);
+          return payload;
+        }
       : ({ subject, data, headerText }) => decoder.decode(subject, data, headerText);
   if (contract === undefined) return decode;
   const order = new ValidationOrder();

@@ -31,8 +31,8 @@ export class HandlerRunner {
     delivery: HandlerDelivery,
     transaction?: unknown,
   ): Promise<void> | undefined {
-    const { handler, observer, batchScope } = observed;
-    const context = new StanContext(delivery, transaction, batchScope);
+    const { handler, observer, batchScope, onAck } = observed;
+    const context = new StanContext(delivery, transaction, batchScope, onAck);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
     if (!observer.isOn()) return this.runToEnd(observed, data, context, delivery);
     const run = (): Promise<void> => this.runToEnd(observed, data, context, delivery) ?? Promise.resolve();
@@ -43,7 +43,7 @@ export class HandlerRunner {
   async rerun(observed: ObservedHandler, decoding: unknown, previous: BatchRun): Promise<void> {
     const decoded = await decoding;
     const { scope, delivery } = previous;
-    const context = new StanContext(delivery, undefined, scope);
+    const context = new StanContext(delivery, undefined, scope, observed.onAck);
     context.batchRun = new BatchRun(scope, delivery, context, previous);
     await this.runToEnd(observed, decoded instanceof DecodedEvent ? decoded.data : decoded, context, delivery);
   }
@@ -128,6 +128,8 @@ export interface ObservedHandler {
   readonly observer: HandleObserver;
   readonly batchScope: BatchScope;
   readonly filterWarnings: FilterWarnings;
+  /** Called by `context.ack()`, also after the run has ended. Never throws. */
+  readonly onAck: (delivery: HandlerDelivery) => void;
 }
 
 /** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */

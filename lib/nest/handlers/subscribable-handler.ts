@@ -36,6 +36,8 @@ export interface SubscribableHandler {
   readonly hasDurableReplays: boolean;
   /** False if `startAt` is a default. */
   readonly hasOwnStartAt: boolean;
+  /** False if `ackMode` is the default. */
+  readonly hasOwnAckMode: boolean;
   /** False if `maxInFlight` is the default, which is only an upper limit. */
   readonly hasOwnMaxInFlight: boolean;
   /**
@@ -102,6 +104,7 @@ export function toSubscribable(
     hasStableService,
     hasDurableReplays: hasStableService && !isBroadcastInPod,
     hasOwnStartAt,
+    hasOwnAckMode: (handler.options.ackMode ?? server.subscription.ackMode) !== undefined,
     hasOwnMaxInFlight: (handler.options.maxInFlight ?? server.subscription.maxInFlight ?? options.perKey) !== undefined,
     podName: hasImpliedPodDurable ? clientId : undefined,
     subject,

@@ -35,6 +35,7 @@ import type { Replay } from '../handlers/replay-inbox.js';
 import { requireStore } from '../handlers/resolve-store.js';
 import type { HandlerRunner, ObservedHandler } from '../handlers/run-handler.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
+import { SwitchingWarnings } from '../handlers/switching-warnings.js';
 import { logLine } from '../log/log.js';
 import type { CronJobs } from './cron-jobs.js';
 import { HandlerSubscription, toProblemOwner } from './handler-subscription.js';
@@ -84,6 +85,7 @@ export class HandlerFactory {
     const batchScopes = new BatchScopes(handlers, { clock: this.context.clock, problems: this.problems }, (handler) =>
       this.openBatchInbox(handler, store ?? this.batchStore),
     );
+    const switching = new SwitchingWarnings((text) => this.context.events.log.warn(text));
     const observe = (handler: SubscribableHandler): ObservedHandler => {
       const observed: ObservedHandler = {
         handler,
@@ -92,6 +94,7 @@ export class HandlerFactory {
           this.runner.rerun(observed, createDecode(handler, decoder)(previous.delivery.message), previous),
         ),
         filterWarnings: new FilterWarnings(handler.name, (text) => this.context.events.log.warn(text)),
+        onAck: (delivery) => switching.checkAck(handler, delivery),
       };
       return observed;
     };
@@ -123,7 +126,7 @@ export class HandlerFactory {
         isCronJob: handler.cron !== undefined,
         onLateReturn: createLateReturnWarning(handler, (text) => this.context.events.log.warn(text)),
         onEndedByInterceptor: createInterceptorWarning(handler, (text) => this.context.events.log.warn(text)),
-        decode: createDecode(handler, decoder),
+        decode: createDecode(handler, decoder, (subject, payload) => switching.checkPayload(handler, subject, payload)),
         handle: gate ?? ((data, delivery) => this.runner.run(observed, delivery.message.sequence, data, delivery)),
       };
       this.handlers.set(handler, new HandlerSubscription(handler, setup, this.context));
