@@ -2,6 +2,7 @@
 // later blocks get the missing ones from the packages below. Names from the reader's own app (Ticket, save …) are declared
 // in test/types/docs-globals.d.ts.
 // A block that is meant not to compile says `// @ts-expect-error`, as it would in a reader's editor.
+// A block named `// NAME.before.ts` needs packages that are not installed here; test/e2e/docs/switching runs it instead.
 // Also compiles each `@example` of the public API, and fails for an export without a summary.
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join, relative } from 'node:path';
@@ -62,7 +63,7 @@ const checker = probed.getTypeChecker();
 const known = readExports();
 const api = [...new Set(probes.slice(0, own.length).flatMap(listExports).map(resolveAlias))];
 const examples = api.flatMap(readExamples);
-const blocks = [...pages.flatMap(readBlocks), ...examples];
+const blocks = [...pages.flatMap(readBlocks), ...examples].filter(({ path }) => !path.endsWith('.before.ts'));
 for (const block of blocks) files.set(block.path, toSource(block));
 const program = ts.createProgram([globals, ...blocks.map(({ path }) => path)], options, host);
 const problems = blocks.flatMap(({ path, page, line, text }) => {

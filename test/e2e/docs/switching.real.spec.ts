@@ -36,35 +36,37 @@ async function startNewService(AppModule) {
   return { app, warnings };
 }
 
-/** Resolves once the page's service has handled order 21. */
+/** Resolves once the page's service has handled event 21. */
 async function runNewService(file: string) {
-  const { AppModule, Payments } = await import(file);
-  const { app, warnings } = await startNewService(AppModule);
-  const { charged } = app.get(Payments);
-  await eventually(() => charged.includes(21));
-  return { charged, warnings };
+  const saved: number[] = [];
+  vi.stubGlobal('save', ({ id }) => saved.push(id));
+  cleanUpAfterTest(() => void vi.unstubAllGlobals());
+  const { AppModule } = await import(file);
+  const { warnings } = await startNewService(AppModule);
+  await eventually(() => saved.includes(21));
+  return { saved, warnings };
 }
 
-/** A push consumer as the JetStream plugin creates it, which has acked 20 of 21 orders. */
+/** A push consumer as the JetStream plugin creates it, which has acked 20 of 21 events. */
 async function runOldJetStreamService() {
   const old = await connect({ servers: (await startServer('jetstream')).url });
   cleanUpAfterTest(() => old.close());
   const request = (subject: string, body: object) => old.request(subject, JSON.stringify(body), { timeout: 10_000 });
-  const name = 'payments-durable-order_created';
-  await request('$JS.API.STREAM.CREATE.orders', { name: 'orders', subjects: ['order.*'] });
-  const subscription = old.subscribe('payments-messages', { callback: (_, message) => void message.respond('+ACK') });
-  const config = { durable_name: name, filter_subject: 'order.created', deliver_subject: 'payments-messages' };
-  await request(`$JS.API.CONSUMER.CREATE.orders.${name}`, {
-    stream_name: 'orders',
+  const name = 'search-ticket_updated';
+  await request('$JS.API.STREAM.CREATE.tickets', { name: 'tickets', subjects: ['ticket.*'] });
+  const subscription = old.subscribe('search-messages', { callback: (_, message) => void message.respond('+ACK') });
+  const config = { durable_name: name, filter_subject: 'ticket.updated', deliver_subject: 'search-messages' };
+  await request(`$JS.API.CONSUMER.CREATE.tickets.${name}`, {
+    stream_name: 'tickets',
     config: { ...config, ack_policy: 'explicit' },
   });
-  for (const id of upTo(20)) await request('order.created', { id });
+  for (const id of upTo(20)) await request('ticket.updated', { id });
   await eventually(async () => {
-    const info = await request(`$JS.API.CONSUMER.INFO.orders.${name}`, {});
+    const info = await request(`$JS.API.CONSUMER.INFO.tickets.${name}`, {});
     expect(info.json()).toMatchObject({ ack_floor: { stream_seq: 20 } });
   });
   await subscription.drain();
-  await request('order.created', { id: 21 });
+  await request('ticket.updated', { id: 21 });
 }
 
 const hasServers = findRealServer('stan') !== undefined && findRealServer('jetstream') !== undefined;
@@ -98,12 +100,12 @@ describe.skipIf(!hasServers)('docs/stan/listeners-and-publishers.md (needs npm r
 describe.skipIf(!hasServers)('docs/reference/switching.md (needs npm run server:install)', () => {
   it("on JetStream, handles only the event above the old consumer's ack floor", async () => {
     await runOldJetStreamService();
-    expect(await runNewService(join(folder, 'jetstream.module.ts'))).toEqual({ charged: [21], warnings: [] });
+    expect(await runNewService(join(folder, 'jetstream.after.ts'))).toEqual({ saved: [21], warnings: [] });
   });
 
   it('on JetStream, names the old consumer and the position if startAt is missing', async () => {
     await runOldJetStreamService();
-    const { warnings } = await runNewService(join(folderWithoutStartAt, 'jetstream.module.ts'));
-    expect(warnings[0]).toMatch(/"payments-durable-order_created" of the stream "orders".*startAt: \{ sequence: 21 \}/);
+    const { warnings } = await runNewService(join(folderWithoutStartAt, 'jetstream.after.ts'));
+    expect(warnings[0]).toMatch(/"search-ticket_updated" of the stream "tickets".*startAt: \{ sequence: 21 \}/);
   });
 });
