@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import { describeError, isError } from '../core/errors/describe.js';
+import { describeError, errorText, isError } from '../core/errors/describe.js';
 import type { HarnessFact } from './harness-fact.js';
 
 const dataLength = 120;
@@ -52,7 +52,7 @@ function describeData(data: unknown): string {
 }
 
 function describeFailure(error: unknown): string {
-  if (!isError(error)) return describeData(error);
+  if (!isError(error)) return errorText(error, dataLength);
   const { name, message } = describeError(error);
   return `${name}: ${message}`;
 }

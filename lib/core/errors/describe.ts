@@ -25,7 +25,7 @@ export function describeError(error: unknown): ErrorDescription {
 /** The message of any thrown value, for a log line or another error. Never throws. */
 export function errorText(error: unknown, maxLength = 2_000): string {
   ignoreRejection(error);
-  return truncate(isError(error) ? (errorDetail(error) ?? getMessage(error)) : toText(error), maxLength);
+  return truncate(isError(error) ? (errorDetail(error, toJson) ?? getMessage(error)) : toText(error), maxLength);
 }
 
 /** Shortens a description for a dead letter that would otherwise be too large. */
@@ -94,8 +94,32 @@ function truncate(text: string, length: number): string {
   return text.length <= length ? text : `${text.slice(0, length)}… (${text.length} characters)`;
 }
 
-/** Returns `undefined` for functions, symbols and `undefined`, which the declared type omits. */
-const toJson: (value: unknown) => string | undefined = JSON.stringify;
+/**
+ * Like `JSON.stringify()`, but reduces each error to its name, code and message. The other fields and the `toJSON()` of
+ * an HTTP client's error contain its request, with the credentials.
+ */
+function toJson(root: unknown): string | undefined {
+  // One copy per object, so that JSON.stringify() still detects a cycle.
+  const copies = new Map<object, object>();
+  return JSON.stringify(reduceError(root), (_key, given: unknown) => {
+    const value = reduceError(given);
+    if (typeof value !== 'object' || value === null || !Object.values(value).some(isError)) return value;
+    // A replacer sees a value only after its toJSON(), so errors are replaced in their parent.
+    const copy =
+      copies.get(value) ??
+      (Array.isArray(value)
+        ? value.map(reduceError)
+        : Object.fromEntries(Object.entries(value).map(([key, field]) => [key, reduceError(field)])));
+    copies.set(value, copy);
+    return copy;
+  });
+}
+
+function reduceError(value: unknown): unknown {
+  if (!isError(value)) return value;
+  const fields = ['name', 'code', 'message'].map((key): [string, unknown] => [key, Reflect.get(value, key)]);
+  return Object.fromEntries(fields.filter(([, field]) => typeof field === 'string' || typeof field === 'number'));
+}
 
 function toText(value: unknown): string {
   if (typeof value === 'string') return value;

@@ -13,17 +13,19 @@ interface DetailedException {
   readonly getError?: unknown;
 }
 
+type ToJson = (value: unknown) => string | undefined;
+
 /**
  * The details of a Nest exception, whose message may be just "Bad Request Exception". `undefined` if the message is
  * already complete. Never throws.
  */
-export function errorDetail(error: unknown): string | undefined {
+export function errorDetail(error: unknown, toJson: ToJson): string | undefined {
   try {
     const { message, getResponse, getError } = error as DetailedException;
     const given: unknown = callOn(error, getResponse) ?? callOn(error, getError);
     if (typeof given !== 'object' || given === null) return undefined;
-    const text = detailText(given);
-    return text === message ? undefined : text.slice(0, maxDetailLength);
+    const text = detailText(given, toJson);
+    return text === message ? undefined : text?.slice(0, maxDetailLength);
   } catch {
     return undefined;
   }
@@ -43,17 +45,16 @@ function callOn(owner: unknown, method: unknown): unknown {
   return typeof method === 'function' ? (Reflect.apply(method, owner, []) as unknown) : undefined;
 }
 
-function detailText(given: object): string {
-  if (Array.isArray(given))
-    return given.every(isFieldError) ? given.flatMap(fieldTexts).join('; ') : JSON.stringify(given);
+function detailText(given: object, toJson: ToJson): string | undefined {
+  if (Array.isArray(given)) return given.every(isFieldError) ? given.flatMap(fieldTexts).join('; ') : toJson(given);
   const { message, errors } = given as { message?: unknown; errors?: unknown };
   if (typeof message === 'string') {
     const fields = describeInvalidFields(errors);
     return message.includes(fields) ? message : `${message}: ${fields}`;
   }
-  if (!Object.keys(given).every((name) => httpFields.includes(name))) return JSON.stringify(given);
+  if (!Object.keys(given).every((name) => httpFields.includes(name))) return toJson(given);
   if (Array.isArray(message) && message.every((line) => typeof line === 'string')) return message.join('; ');
-  return JSON.stringify(given);
+  return toJson(given);
 }
 
 /** class-validator's ValidationError, by shape. */

@@ -1,4 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { runInNewContext } from 'node:vm';
+import { HttpException } from '@nestjs/common';
+import { RpcException } from '@nestjs/microservices';
+import { describe, expect, it, vi } from 'vitest';
 import { describeValue, errorText, listed } from '../../../../lib/core/errors/describe.js';
 import { redactServerUrl } from '../../../../lib/core/errors/redact.js';
 
@@ -63,4 +66,40 @@ describe('errorText', () => {
 it('a long list of names in a message ends with the number of omitted names', () => {
   expect(listed(['a', 'b', 'a'])).toBe('a, b');
   expect(listed(Array.from({ length: 1_000 }, (_, index) => `c${index}`))).toMatch(/^c0, c1, .*c19 and 980 more$/);
+});
+
+describe('an error inside a thrown value', () => {
+  const toJSON = vi.fn(() => 'secret');
+  const fields = { code: 'E_CARD', config: { token: 'secret' }, toJSON };
+  const error = Object.assign(new Error('declined'), fields);
+  const shown = { name: 'Error', code: 'E_CARD', message: 'declined' };
+
+  it.each([
+    ['an object', { id: 1, error }, { id: 1, error: shown }],
+    ['nested arrays', [[1, error], { error }], [[1, shown], { error: shown }]],
+    ['the result of a toJSON()', { toJSON: () => ({ error }) }, { error: shown }],
+    ['a toJSON() that returns it', [{ toJSON: () => error }], [shown]],
+    ['an HttpException', new HttpException({ status: 500, error }, 500), { status: 500, error: shown }],
+    ['an RpcException', new RpcException([error]), [shown]],
+    ['the message of an error', Object.assign(new Error(), { message: error }), shown],
+    [
+      'an array, if it is from another realm',
+      [Object.assign(runInNewContext('new Error("declined")'), fields)],
+      [shown],
+    ],
+  ])('is shown by name, code and message in %s', (_, thrown, expected) => {
+    expect(JSON.parse(errorText(thrown))).toEqual(expected);
+    expect(toJSON).not.toHaveBeenCalled();
+  });
+
+  it('leaves the other values as JSON shows them, and the thrown value unchanged', () => {
+    const thrown = { at: new Date(0), text: Object('a'), skipped: undefined, error };
+    expect(errorText(thrown)).toBe(JSON.stringify({ ...thrown, error: shown }));
+    expect(thrown.error).toBe(error);
+  });
+
+  it('is not shown if the value is circular', () => {
+    const thrown = { error };
+    expect(errorText(Object.assign(thrown, { self: thrown }))).toBe('{ error, self }');
+  });
 });
