@@ -37,7 +37,9 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /** Whether the transport is waiting for the handler's promise. @internal */
   isAwaited = false;
   /** Set once Nest has passed an error of this run to the exception filters. @internal */
-  filtered: { readonly error: unknown; hasFilterFailed: boolean } | undefined = undefined;
+  filtered:
+    | { readonly error: unknown; hasFilterFailed: boolean; hasNoResult?: boolean; readonly isCatchAll?: boolean }
+    | undefined = undefined;
 
   /** @internal */
   constructor(

@@ -1,13 +1,12 @@
-import { RpcException } from '@nestjs/microservices';
-
-import { errorText, isError } from '../../core/errors/describe.js';
+import { describeError, errorText } from '../../core/errors/describe.js';
 import { formatCount } from '../../core/util/format.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { StanContext } from '../stan-context.js';
 
 /**
- * Logs the errors of one handler that an exception filter hides from the transport. A filter may do so on purpose and for
- * every event, so only the first few different errors are logged, and the 10th, 100th, 1000th … of all.
+ * Logs the errors of one handler that a filter for HTTP hides by accident: it returns nothing, or crashes with a TypeError.
+ * Any other result is deliberate, and may keep a secret out of the log. Only the first few different errors are logged,
+ * and the 10th, 100th, 1000th … of all.
  */
 export class FilterWarnings {
   private readonly messages = new WarningFilter(maxMessages);
@@ -19,25 +18,22 @@ export class FilterWarnings {
   ) {}
 
   onSuccess(context: StanContext): void {
-    if (context.filtered === undefined) return;
-    this.report(
-      context,
-      'an exception filter swallowed the error, which counts as a success',
-      errorText(context.filtered.error),
-    );
+    if (context.filtered?.hasNoResult === true)
+      this.report(context, 'an exception filter swallowed the error, which counts as a success');
   }
 
   onFailure(context: StanContext, error: unknown): void {
     if (context.filtered?.hasFilterFailed !== true) return;
-    // The filter has converted the error on purpose, for example to a RetryLaterException.
-    if (isError(error) && error instanceof RpcException) return;
-    const message = errorText(context.filtered.error);
+    const { name, message } = describeError(error);
     // The failure is logged anyway, so a filter that only wraps the error hides nothing.
-    if (!errorText(error).includes(message))
-      this.report(context, 'an exception filter threw another error in place of this one', message);
+    if (name === 'TypeError' && !message.includes(errorText(context.filtered.error)))
+      this.report(context, 'an exception filter threw another error in place of this one');
   }
 
-  private report(context: StanContext, outcome: string, message: string): void {
+  private report(context: StanContext, outcome: string): void {
+    const { error, isCatchAll = false } = context.filtered ?? {};
+    // A filter for one type of error may exist to hide its text.
+    const message = isCatchAll ? errorText(error) : describeError(error).name;
     this.count += 1;
     if (!this.messages.allows(message) && !Number.isInteger(Math.log10(this.count))) return;
     this.warn(

@@ -1,4 +1,4 @@
-import type { ArgumentsHost } from '@nestjs/common';
+import type { ArgumentsHost, Type } from '@nestjs/common';
 import type { BaseRpcExceptionFilter } from '@nestjs/microservices';
 import { throwError } from 'rxjs';
 import type { Observable } from 'rxjs';
@@ -76,13 +76,20 @@ function passFailures(handle: Handle): Handle {
   return function (exception, host, ...rest) {
     // The filter may convert the error to a string, which does not say whether a retry can succeed.
     const context = (host as Partial<ArgumentsHost>).getArgByIndex?.<unknown>(1);
-    const filtered = { error: exception, hasFilterFailed: false };
+    const filtered = {
+      error: exception,
+      hasFilterFailed: false,
+      hasNoResult: false,
+      isCatchAll: reachesCatchAll(this, exception),
+    };
     if (isStanContext(context)) {
       (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);
       context.filtered ??= filtered;
     } else if (isRequestContext(context)) recordException(context, exception);
-    const check = (result: unknown): unknown =>
-      isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
+    const check = (result: unknown): unknown => {
+      filtered.hasNoResult = result === undefined;
+      return isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
+    };
     const onThrow = (thrown: unknown): unknown => {
       filtered.hasFilterFailed = thrown !== exception;
       return failWith(thrown);
@@ -94,6 +101,20 @@ function passFailures(handle: Handle): Handle {
       return onThrow(thrown);
     }
   };
+}
+
+/** Whether the first filter that matches the exception, which Nest calls, has no types in its `@Catch()`. */
+function reachesCatchAll(handler: unknown, exception: unknown): boolean {
+  try {
+    const { filters } = handler as { readonly filters: readonly { readonly exceptionMetatypes: readonly Type[] }[] };
+    const matching = filters
+      .map(({ exceptionMetatypes }) => exceptionMetatypes)
+      .find((types) => types.length === 0 || types.some((type) => exception instanceof type));
+    return matching?.length === 0;
+  } catch {
+    // The list is private, so a later version of Nest may lack it.
+    return false;
+  }
 }
 
 function failWith(thrown: unknown): Observable<never> {

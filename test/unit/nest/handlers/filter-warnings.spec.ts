@@ -1,6 +1,6 @@
-import { UseFilters } from '@nestjs/common';
+import { Catch, UseFilters } from '@nestjs/common';
 import { RpcException } from '@nestjs/microservices';
-import { EMPTY, throwError } from 'rxjs';
+import { EMPTY, of, throwError } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 import { listenerFor, upTo } from '../../../support/contract.js';
 import { startFakeApp } from '../../../support/fake-app.js';
@@ -8,7 +8,8 @@ import { eventually } from '../../../support/wait.js';
 
 /** Delivers one event per message to a handler that fails with that message. */
 async function failBehind(filter, messages = ['sold out'], handle = (text) => Promise.reject(new Error(text))) {
-  const controllers = [listenerFor('placed', {}, handle, [UseFilters({ catch: filter })])];
+  const filters = Array.isArray(filter) ? filter : [{ catch: filter }];
+  const controllers = [listenerFor('placed', {}, handle, [UseFilters(...filters)])];
   const { server, driver, warnings } = await startFakeApp({ controllers });
   const outcomes: string[] = [];
   server.on('handled', () => outcomes.push('acked'));
@@ -18,6 +19,14 @@ async function failBehind(filter, messages = ['sold out'], handle = (text) => Pr
   return { outcomes, warnings: warnings() };
 }
 
+function createFilter(type, handle) {
+  @Catch(type)
+  class TypedFilter {
+    catch = handle;
+  }
+  return new TypedFilter();
+}
+
 const swallowed = [expect.stringMatching(/^Listener.handle: event 1 of "placed" .* swallowed .*: sold out/)];
 const replaced = [expect.stringMatching(/threw another error .*: sold out/)];
 const respond = (_error, host) => host.switchToHttp().getResponse().status(500);
@@ -25,16 +34,21 @@ const respond = (_error, host) => host.switchToHttp().getResponse().status(500);
 describe("a handler's error behind an exception filter", () => {
   it.each([
     ['resolves with nothing', async () => undefined, 'acked', swallowed],
-    ['returns EMPTY', () => EMPTY, 'acked', swallowed],
-    ['throws an error of its own', respond, 'failed', replaced],
-    ['rejects with an error of its own', async (error, host) => respond(error, host), 'failed', replaced],
+    [
+      'catches all, beside one for another type',
+      [{ catch: respond }, createFilter(RangeError, respond)],
+      'failed',
+      replaced,
+    ],
+    ['crashes with a TypeError', respond, 'failed', replaced],
+    ['rejects with a TypeError', async (error, host) => respond(error, host), 'failed', replaced],
   ])('is logged if the filter %s', async (_name, filter, outcome, warnings) => {
     expect(await failBehind(filter)).toEqual({ outcomes: [outcome], warnings });
   });
 
   it('is logged if it comes from an observable', async () => {
     const { warnings } = await failBehind(
-      () => EMPTY,
+      async () => undefined,
       ['sold out'],
       (text) => throwError(() => new Error(text)),
     );
@@ -45,6 +59,7 @@ describe("a handler's error behind an exception filter", () => {
     ['returns nothing synchronously', () => undefined],
     ['rethrows it', (error) => Promise.reject(error)],
     ['wraps its message', (error) => Promise.reject(new Error(`no order: ${error.message}`))],
+    ['masks its message', () => Promise.reject(new Error('sold ***'))],
     ['converts it to an RpcException', () => Promise.reject(new RpcException('no order'))],
     ['converts it with throwError()', () => throwError(() => 'no order')],
   ])('causes no warning if the filter %s', async (_name, filter) => {
@@ -52,10 +67,27 @@ describe("a handler's error behind an exception filter", () => {
   });
 
   it.each([
+    ['returns EMPTY', () => EMPTY],
+    ['resolves with EMPTY', async () => EMPTY],
+    ['returns a value', () => of('ignored')],
+  ])('is acked without a warning if the filter %s', async (_name, filter) => {
+    expect(await failBehind(filter)).toEqual({ outcomes: ['acked'], warnings: [] });
+  });
+
+  it.each([
+    ['resolves with nothing', async () => undefined],
+    ['crashes with a TypeError', respond],
+  ])('is logged only by name if a filter for its type %s', async (_name, filter) => {
+    const { warnings } = await failBehind([{ catch: () => EMPTY }, createFilter(Error, filter)]);
+    expect(warnings).toEqual([expect.stringContaining(': Error (1 hidden error so far)')]);
+    expect(warnings[0]).not.toContain('sold out');
+  });
+
+  it.each([
     ['equal', () => 'sold out', [1, 10]],
     ['different', (index) => `no seat ${index}`, [1, 2, 3, 4, 5, 10]],
   ])('is logged for only a few of 30 %s errors', async (_name, toMessage, counts) => {
-    const { warnings } = await failBehind(() => EMPTY, upTo(30).map(toMessage));
+    const { warnings } = await failBehind(async () => undefined, upTo(30).map(toMessage));
     expect(warnings.map((text) => Number(/(\d+) hidden/.exec(text)[1]))).toEqual(counts);
   });
 });
