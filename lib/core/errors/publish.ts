@@ -111,6 +111,8 @@ export class CancelFailedError extends StanError {
 export class PublishBufferFullError extends StanError {
   readonly code = 'STAN_PUBLISH_BUFFER_FULL';
   override readonly retryable = true;
+  /** True if the broker was acking, so the caller has published too much at once. @internal */
+  isBurst?: boolean;
 
   constructor(
     readonly pendingBytes: number,
@@ -118,7 +120,8 @@ export class PublishBufferFullError extends StanError {
     options?: ErrorOptions,
   ) {
     super(
-      `${pendingBytes} bytes are waiting to be published, and the limit is ${limitBytes}; await emitAsync(), or raise maxPendingPublishBytes`,
+      `${pendingBytes} bytes are waiting to be published, and the limit is ${limitBytes}; if the broker is up, ` +
+        'publish in chunks and await each chunk before the next, or raise maxPendingPublishBytes',
       options,
     );
   }

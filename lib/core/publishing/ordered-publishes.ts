@@ -28,6 +28,7 @@ export interface OrderedPublishesHost {
   /** From now on only probes are sent, until it is known whether the attempts in flight were lost. */
   onProbing(publishes: OrderedPublishes): void;
   onAcked(entry: PublishEntry): void;
+  onExpired(): void;
   /** The server has acked a probe, but not the attempts before it: they were lost. */
   onLossProven(publishes: OrderedPublishes): void;
   /** False if the whole server is silent, not just this queue's stream or channel. */
@@ -227,6 +228,7 @@ export class OrderedPublishes {
   private expire(entry: PublishEntry): void {
     this.remove(entry);
     this.ackMonitor.onExpired(entry);
+    this.host.onExpired();
     entry.settle(timedOut(entry, this.host.options.publishTimeoutMs, this.host.getDisconnectCause()), undefined);
     this.host.pump(this);
   }

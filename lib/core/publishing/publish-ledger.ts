@@ -64,6 +64,8 @@ export class PublishLedger {
   private count = 0;
   private sentCount = 0;
   private bytes = 0;
+  /** Whether a publish has timed out since the last ack. */
+  private hasTimedOut = false;
   private closed = false;
   /** Why the driver has given up. */
   private fatalError: StanError | undefined;
@@ -85,7 +87,9 @@ export class PublishLedger {
       onProbing: (publishes) => this.onProbing(publishes),
       onAcked: ({ id }) => {
         if (id > this.newestAckedId) this.newestAckedId = id;
+        this.hasTimedOut = false;
       },
+      onExpired: () => (this.hasTimedOut = true),
       onLossProven: (publishes) => this.onLossProven(publishes),
       isSuspicious: (publishes) => this.isSuspicious(publishes),
       pump: (publishes) => this.pump(publishes),
@@ -113,6 +117,13 @@ export class PublishLedger {
   /** What counts against `maxPendingPublishBytes` now. */
   get pendingBytes(): number {
     return this.bytes + Math.max(0, this.queues.size - maxIdleQueues) * queueOverheadBytes;
+  }
+
+  /** False if the client is disconnected, or any publish waits for its stream or for an overdue ack. */
+  isBrokerAcking(): boolean {
+    if (!this.driver.isReady() || this.hasTimedOut || this.unrouted?.isEmpty === false) return false;
+    for (const { isProbing, isQuiet } of this.queues.values()) if (isProbing || isQuiet) return false;
+    return true;
   }
 
   /**
@@ -171,7 +182,9 @@ export class PublishLedger {
     const { maxPendingPublishBytes } = this.options;
     const { pendingBytes } = this;
     if (pendingBytes + getBufferedBytes(subject, data, headerText) > maxPendingPublishBytes) {
-      return new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
+      const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
+      error.isBurst = this.isBrokerAcking();
+      return error;
     }
     return undefined;
   }

@@ -224,7 +224,10 @@ export class Publisher {
     if (pendingBytes + ownBytes > maxPendingPublishBytes) {
       // Nothing else handles its rejection.
       if (isPromise(bytes)) bytes.catch(() => undefined);
-      queueMicrotask(() => outcome.settle(new PublishBufferFullError(pendingBytes, maxPendingPublishBytes), undefined));
+      const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
+      // If most of the buffer waits for a serializer, a service that the serializer calls may be down.
+      error.isBurst = this.encodings.bytes < pendingBytes / 2 && ledger()?.isBrokerAcking() === true;
+      queueMicrotask(() => outcome.settle(error, undefined));
       return;
     }
     const deadline = systemClock.nowMs() + timeoutMs;

@@ -47,6 +47,10 @@ export class UnroutedPublishes {
     });
   }
 
+  get isEmpty(): boolean {
+    return this.queue.count === 0;
+  }
+
   /** Returns the name of the entry's stream, or keeps the entry and returns `undefined`. */
   route(entry: PublishEntry): string | undefined {
     const { queue } = this;

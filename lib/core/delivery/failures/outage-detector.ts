@@ -1,5 +1,5 @@
 import type { ResolvedSubscriptionOptions } from '../../options/subscription.js';
-import { isOutageError } from './outage-errors.js';
+import { isOutageError, isPublishBurst } from './outage-errors.js';
 
 /**
  * Distinguishes a poison event from an outage of something that its handler depends on.
@@ -52,7 +52,8 @@ export class OutageDetector {
     const previous = tally?.recoveries === recoveries ? tally : undefined;
     const hasOtherSucceeded = previous !== undefined && successes > previous.successes;
     const isOutage = (error: unknown): boolean => isOutageError(error, this.options.isOutage);
-    this.wasLastFailureOutage = !hasOtherSucceeded && (failedSequences.size >= outageEvents || errors.some(isOutage));
+    const isWidespread = failedSequences.size >= outageEvents && !errors.some(isPublishBurst);
+    this.wasLastFailureOutage = !hasOtherSucceeded && (isWidespread || errors.some(isOutage));
     const isOwn = !isExempt && !this.wasLastFailureOutage;
     return { successes, recoveries, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
   }
@@ -107,7 +108,7 @@ export interface FailureTally {
 /** More than one, since a dependency may come back for only a moment. */
 const poisonOwnFailures = 3;
 
-/** This many different events failing since the last success indicate an outage, whatever their errors are. */
+/** This many different events failing since the last success indicate an outage, unless a burst of publishes is the cause. */
 const outageEvents = 3;
 
 const manyFailures = 10;

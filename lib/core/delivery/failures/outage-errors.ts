@@ -25,6 +25,12 @@ export function isOutageError(error: unknown, isOutage?: (error: unknown) => unk
   return anyLink(({ message }) => typeof message === 'string' && isOutageMessage(message));
 }
 
+/** Whether the publish buffer overflowed although the broker was acking. Waiting cannot help such a run. Never throws. */
+export function isPublishBurst(error: unknown): boolean {
+  const isBurst = (link: ErrorFields): boolean => link.code === 'STAN_PUBLISH_BUFFER_FULL' && link.isBurst === true;
+  return getCauseChain(error).some((link) => tryInspect(() => isBurst(link as ErrorFields)));
+}
+
 function hasCode(error: ErrorFields, kind: 'outage' | 'rejected'): boolean {
   return Object.values(errorCodes).some((library) =>
     library.read(error).some((value) => library[kind]?.some((code) => matches(code, value))),

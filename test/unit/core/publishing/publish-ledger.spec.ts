@@ -1,4 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { OutageDetector } from '../../../../lib/core/delivery/failures/outage-detector.js';
+import { isOutageError } from '../../../../lib/core/delivery/failures/outage-errors.js';
 import { InvalidSubjectError } from '../../../../lib/core/errors/options.js';
 import { NotConnectedError, SessionLostError, StanClosedError } from '../../../../lib/core/errors/connection.js';
 import {
@@ -379,4 +381,44 @@ describe('a publisher that publishes again from its callback', () => {
     harness.clock.advanceSync(1_000);
     expect(again).toBe('STAN_PUBLISH_TIMEOUT');
   });
+});
+
+describe('a full publish buffer', () => {
+  const options = { maxPendingPublishBytes: 2_000, ackTimeoutMs: 4_000, publishTimeoutMs: 30_000 };
+
+  async function overflow(harness: LedgerHarness) {
+    const burst = harness.publishAll(...'abcdefghij');
+    await nextTurn();
+    expect(burst.at(-1).error).toBeInstanceOf(PublishBufferFullError);
+    return burst.at(-1).error;
+  }
+
+  it('is no outage if a burst has filled it, and advises chunks', async () => {
+    const error = await overflow(await LedgerHarness.connected(options));
+    expect(isOutageError(error)).toBe(false);
+    expect(error.message).toContain('chunks');
+  });
+
+  it('is no outage even if bursts fail many different events in a row', async () => {
+    const errors = [new Error('not sent', { cause: await overflow(await LedgerHarness.connected(options)) })];
+    const detector = new OutageDetector({ maxDeliveries: 10, ackWaitMs: 30_000 }, () => 0);
+    const tallies = [1, 2, 3, 4].map((sequence) => detector.assess({ sequence, errors, isExempt: false }, undefined));
+    expect(tallies.map(({ ownFailures }) => ownFailures)).toEqual([1, 1, 1, 1]);
+  });
+
+  it('is an outage while the client is not connected', async () => {
+    expect(isOutageError(await overflow(new LedgerHarness(options)))).toBe(true);
+  });
+
+  it.each([2_000, 5_000, 40_000])(
+    'is an outage after %d ms without an ack, until the broker acks again',
+    async (ms) => {
+      const harness = await LedgerHarness.connected(options);
+      harness.publish('unacked');
+      await harness.clock.advance(ms);
+      expect(isOutageError(await overflow(harness))).toBe(true);
+      while (harness.ledger.pendingCount > 0) harness.driver.openAttempts[0].ack();
+      expect(isOutageError(await overflow(harness))).toBe(false);
+    },
+  );
 });

@@ -196,3 +196,11 @@ describe('maxPendingPublishBytes', () => {
     expect(errors.get('s2999')).toMatchObject({ code: 'STAN_PUBLISH_BUFFER_FULL' });
   });
 });
+
+it('does not count the broker as acking while the lookup of a stream has no reply', async () => {
+  const { ledger, lookups, publish } = await setUp();
+  publish('orders.placed');
+  expect(ledger.isBrokerAcking()).toBe(false);
+  await lookups[0].end();
+  expect(ledger.isBrokerAcking()).toBe(true);
+});
