@@ -131,6 +131,16 @@ contract(
       await t.eventually(() => runCount > 1, { timeoutMs: 15_000 });
     });
 
+    it('start with noOverlap beside an inbox, and warn on STAN unless the schedule is off', async () => {
+      const { start } = createJob('0 2 * * *', { noOverlap: true, inbox: { id: 'header' } });
+      const countWarnings = async (options = {}) => {
+        const { log } = await start({ store: new MemoryEventStore(), ...options });
+        return log.filter(({ level, text }) => level === 'warn' && /Jobs.run.*noOverlap/.test(text)).length;
+      };
+      expect(await countWarnings()).toBe(t.broker.features.stanWire ? 1 : 0);
+      expect(await countWarnings({ schedules: false })).toBe(0);
+    });
+
     t.only('stanWire', 'fail to start with noOverlap', async () => {
       await expect(createJob('0 2 * * *', { noOverlap: true }).start()).rejects.toThrow(
         /"noOverlap".*not supported on NATS Streaming; use JetStream/,
