@@ -60,8 +60,8 @@ export class StanHealthIndicator {
   }
 
   /**
-   * Checks only the connections, for liveness and readiness probes:
-   * `HealthCheckService.check([() => stan.isHealthy('stan')])`.
+   * Checks only the connections: `HealthCheckService.check([() => stan.isHealthy('stan')])`. Use it for readiness only:
+   * in a liveness probe it would restart every pod while the broker is down.
    */
   isHealthy<Key extends string = 'stan'>(
     key: Key = 'stan' as Key,
