@@ -1,5 +1,5 @@
 // Checks the Markdown: relative links resolve, in the installed package too, and so do the pages that lib/ names; every
-// `npm run x` exists; and every protocol rule that code or tests cite is in docs/reference/protocol.md, with its evidence.
+// `npm run x` exists; and every protocol rule that code or tests cite is in contributing/protocol.md, with its evidence.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
@@ -40,17 +40,17 @@ for (const page of pages) {
 }
 
 const rules = new Set();
-const protocol = readFileSync(join(root, 'docs/reference/protocol.md'), 'utf8');
+const protocol = readFileSync(join(root, 'contributing/protocol.md'), 'utf8');
 for (const [, id, evidence] of protocol.matchAll(
   /\*\*\[((?:STAN|JS)-[A-Z]+-\d+)\]\*\*[^]*?(?:\n\n(<!-- Evidence: \S)?|$)/g,
 )) {
   rules.add(id);
-  if (!evidence) problems.push(`docs/reference/protocol.md: [${id}] is not followed by <!-- Evidence: … -->`);
+  if (!evidence) problems.push(`contributing/protocol.md: [${id}] is not followed by <!-- Evidence: … -->`);
 }
 const citing = [...['lib', 'test', 'sample-app', 'bench'].flatMap((folder) => list(folder, '.ts')), ...pages];
 for (const file of citing) {
   for (const [, id] of readFileSync(join(root, file), 'utf8').matchAll(/\[((?:STAN|JS)-[A-Z]+-\d+)\]/g)) {
-    if (!rules.has(id)) problems.push(`${file}: cites [${id}], which docs/reference/protocol.md does not have`);
+    if (!rules.has(id)) problems.push(`${file}: cites [${id}], which contributing/protocol.md does not have`);
   }
 }
 
