@@ -16,6 +16,8 @@ const pages = [
   'README.md',
   'CONTRIBUTING.md',
   'CHANGELOG.md',
+  'SECURITY.md',
+  'examples/README.md',
   ...list('contributing', '.md'),
   ...list('docs', '.md'),
   ...list('infra', '.md'),
@@ -27,8 +29,7 @@ for (const page of pages) {
   for (const [, target, anchor] of text.matchAll(/\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g)) {
     const path = target === '' ? page : join(dirname(page), target);
     if (!existsSync(join(root, path))) problems.push(`${page}: link to ${target}, which is not there`);
-    // Screenshots are not worth their size in the package.
-    else if (page !== 'CONTRIBUTING.md' && isShipped(page) && !isShipped(path) && !path.endsWith('.png'))
+    else if (isShipped(page) && !isShipped(path))
       problems.push(`${page}: link to ${target}, which is not in the package`);
     else if (anchor && path.endsWith('.md') && !anchorsOf(path).has(anchor))
       problems.push(`${page}: link to ${target}#${anchor}, and there is no such heading`);
@@ -38,6 +39,11 @@ for (const page of pages) {
       problems.push(`${page}: there is no script "npm run ${name}"`);
   }
 }
+
+const exampleIndex = readFileSync(join(root, 'examples/README.md'), 'utf8');
+for (const file of readdirSync(join(root, 'examples')))
+  if (file.endsWith('.ts') && !exampleIndex.includes(`](${file})`))
+    problems.push(`examples/README.md: no link to ${file}`);
 
 const rules = new Set();
 const protocol = readFileSync(join(root, 'contributing/protocol.md'), 'utf8');

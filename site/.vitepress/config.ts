@@ -10,6 +10,7 @@ function group(text: string, pages: Readonly<Record<string, string>>) {
 const sidebar = [
   group('Start', {
     '/start/install': 'Install',
+    '/reference/switching': 'Switching an existing app',
     '/start/nx': 'Nx workspaces',
     '/start/how-it-works': 'How it works',
     '/start/jetstream-start': 'Your first service',
@@ -88,7 +89,6 @@ const sidebar = [
     '/reference/protocol': 'Protocol',
     '/reference/benchmarks': 'Benchmarks',
     '/reference/comparison': 'Comparison',
-    '/reference/switching': 'Switching',
     '/reference/nest-patches': 'Patches of Nest',
     '/reference/upgrading': 'Upgrading',
   }),
@@ -139,6 +139,7 @@ export default defineConfig({
     search: { provider: 'local' },
     nav: [
       { text: 'Start', link: '/start/install' },
+      { text: 'Switching', link: '/reference/switching' },
       { text: 'Guides', link: '/guide/configuration' },
       { text: 'Reference', link: '/reference/' },
       { text: 'API', link: '/api/' },
