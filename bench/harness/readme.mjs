@@ -12,6 +12,7 @@ const headlines = [
   ["Node's CPU", 'nodeCpuMicros', ...serviceCases],
   ['p99 latency', 'p99Ms', ...serviceCases],
   ['idle latency', 'p50Ms', 'job-queues/idle-latency'],
+  ['fast set-up', 'perSecond', 'job-queues/loopback/fast', 'jetstream/service/loopback/pg-fast'],
   ['batches', 'perSecond', 'job-queues/loopback/batched'],
   ['publishing', 'perSecond', 'stan/publish/128b', 'jetstream/publish/128b-libraries'],
   [
