@@ -1,4 +1,5 @@
 import type { Counter } from 'prom-client';
+import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import type { HandlerLoad } from '../../nest/subscriptions/handler-subscription.js';
 import type { SubscriptionLag } from '../../stan-monitoring/index.js';
@@ -71,6 +72,7 @@ export class LagCollector {
       (this.subscribed.get(server) ?? []).map(async (load) => ({
         server,
         source,
+        group: getServiceName(load),
         lag: await source.of(load.subject, load),
       })),
     );
@@ -89,9 +91,12 @@ export class LagCollector {
     const series = new Map<string, Map<StanMetricsLag, Reading>>();
     for (const result of results) {
       if (result.status === 'rejected' || result.value.lag === undefined) continue;
-      const { server, source, lag } = result.value;
+      const { server, source, group, lag } = result.value;
       const key = JSON.stringify(toLabels(lag));
-      const isPaused = pauses.get(server)?.some(({ subject }) => subject === lag.subject) === true;
+      // A pause of the whole subject names no service.
+      const isPaused = (pauses.get(server) ?? []).some(
+        ({ subject, service = group }) => subject === lag.subject && service === group,
+      );
       series.set(key, new Map(series.get(key)).set(source, { ...lag, isPaused }));
       getServerState(server)?.reportLag(lag);
     }

@@ -5,6 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { createMetrics } from '../../support/exported-metrics.js';
 import { fresh } from '../../support/fresh.js';
+import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { eventually, latch } from '../../support/wait.js';
 
@@ -15,6 +16,10 @@ contract('metrics of the state, in Prometheus and OpenTelemetry', (t) => {
       controllers: [controller],
       server: { telemetry: metrics.telemetry, subscription: durableQueue(fresh('orders')), ...options },
     });
+    return measure(server, metrics);
+  }
+
+  function measure(server, metrics = createMetrics()) {
     const { url: servers, driver, monitoringUrl: monitoring } = t.broker;
     const lag = new StanLag({ ...(driver === undefined ? { monitoring } : { driver, servers }), cacheMs: 0 });
     onTestFinished(() => lag.close());
@@ -52,6 +57,27 @@ contract('metrics of the state, in Prometheus and OpenTelemetry', (t) => {
     expect(await read()).toEqual({ offline: 0, paused: 1 });
     await server.close();
     await eventually(async () => expect(await read()).toEqual({ offline: 1, paused: 0 }));
+  });
+
+  it('show only the paused queue group as paused if a subject has two', async () => {
+    const [subject, service] = [fresh('paid'), fresh('orders')];
+    const listeners = ['invoices', 'shipping'].map((group) =>
+      listenerFor(subject, durableQueue(group), () => undefined),
+    );
+    const { server } = await startServiceApp(t.broker, { controllers: listeners, options: { service } });
+    const { readPrometheus } = measure(server);
+    const read = async () =>
+      Object.fromEntries(
+        (await readPrometheus('stan_durable_paused'))
+          .filter((row) => row.subject === subject)
+          .map((row) => [row.queue_group, row.value]),
+      );
+    expect(await runCommand(t.broker, 'pause', subject, '--service', `${service}/invoices`)).toMatchObject({
+      exitCode: 0,
+    });
+    await eventually(async () => expect(await read()).toEqual({ invoices: 1, shipping: 0 }));
+    await server.pause({ subject });
+    expect(await read()).toEqual({ invoices: 1, shipping: 1 });
   });
 
   it('count the deferred events, but not those that have merely failed', async () => {
