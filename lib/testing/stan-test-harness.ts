@@ -69,7 +69,8 @@ export class StanTestHarness {
    * closed.
    */
   static async start(options: StanTestHarnessOptions): Promise<StanTestHarness> {
-    const wanted = options.broker === 'jetstream' ? { jetstream: true } : options.broker;
+    const wanted =
+      options.broker === 'jetstream' ? { jetstream: true } : options.broker === 'stan' ? {} : options.broker;
     assertObjectIfSet(wanted, 'StanTestHarness', 'broker');
     assertObjectIfSet(options.server, 'StanTestHarness', 'server');
     const { schedules = true, virtualRates = false, timeoutMs = harnessDefaults.timeoutMs } = options;
