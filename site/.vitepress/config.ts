@@ -42,6 +42,7 @@ const sidebar = [
   group('Recipes', {
     '/recipes/sagas': 'Sagas',
     '/recipes/progress': 'Progress and results',
+    '/recipes/fan-out': 'Fan-out',
     '/recipes/priorities': 'Priorities',
     '/recipes/mysql-inbox': 'An inbox on MySQL',
     '/recipes/mongoose-service': 'A service on Mongoose',

@@ -14,7 +14,7 @@ import { createService, describePages, importCode, isRunBy, mockFetch, startModu
 
 const postgres = usePostgres();
 const brokers = [
-  ['STAN', undefined],
+  ['STAN', 'stan'],
   ['JetStream', 'jetstream'],
 ];
 let pool;
@@ -328,6 +328,22 @@ describePages('docs/recipes', {
     );
   },
 
+  'fan-out.md': ({ blocks }) => {
+    it.each(brokers)('gives each customer one message if the fan-out runs twice on %s', async (_, broker) => {
+      await pool.query(`DROP SCHEMA IF EXISTS nestjs_stan CASCADE; DROP TABLE IF EXISTS customers, messages`);
+      await pool.query(`${blocks('sql')[0]} INSERT INTO customers SELECT generate_series(1, 120)`);
+      const example = await importCode(blocks()[0]);
+      cleanUpAfterTest(() => example.pool.end());
+      const harness = await startModule(example.AppModule, { broker });
+      for (const times of [1, 2]) {
+        await harness.emit('campaign.started', { campaign: 'spring', text: 'Hello' });
+        await harness.acked('campaign.started', undefined, { times });
+      }
+      await harness.acked('message.due', undefined, { times: broker === 'stan' ? 240 : 120 });
+      const { rows } = await pool.query('SELECT count(*), count(DISTINCT customer) AS customers FROM messages');
+      expect(rows).toEqual([{ count: '120', customers: '120' }]);
+    });
+  },
   'mongoose-service.md': isRunBy('test/e2e/docs/mongodb.real.spec.ts'),
   'mysql-inbox.md': isRunBy('test/e2e/docs/mysql-inbox.real.spec.ts'),
 });
