@@ -7,20 +7,34 @@ const recordInbox = 'INSERT INTO inbox VALUES ($1, $2, $3) ON CONFLICT DO NOTHIN
 export async function openDatabase(library, url, schema) {
   const config = { max: 10, options: `-c search_path=${schema}` };
   if (library === 'TypeORM') return openTypeOrm(url, config);
-  const pool = new pg.Pool({ connectionString: url, ...config, ...(library === 'pipelined pg' && { pipeline: true }) });
+  const isPipelined = library === 'pipelined pg';
+  const pool = new pg.Pool({ connectionString: url, ...config, ...(isPipelined && { pipeline: true }) });
+  /** Sends the statements of both functions in one round trip if the pool allows it, and returns the second result. */
+  const sendBoth = async (first, second) => {
+    if (isPipelined) return (await Promise.all([first(), second()]))[1];
+    await first();
+    return second();
+  };
+  /** The counterpart of the store's option `prepare`. */
+  const toStatement = (name, text) => (isPipelined ? { name, text } : text);
   return {
     pool,
+    sendBoth,
+    toStatement,
     async transaction(work) {
       const client = await pool.connect();
-      await client.query('BEGIN');
-      const result = await work(client);
+      const result = await sendBoth(
+        () => client.query('BEGIN'),
+        () => work(client),
+      );
       await client.query('COMMIT');
       client.release();
       return result;
     },
     insertOrder: (tx, { id, customer, price }) =>
       tx.query('INSERT INTO orders VALUES ($1, $2, $3)', [id, customer, price]),
-    recordInbox: async (tx, ...values) => (await tx.query(recordInbox, [...values, Date.now()])).rows.length === 1,
+    recordInbox: async (tx, ...values) =>
+      (await tx.query(toStatement('inbox', recordInbox), [...values, Date.now()])).rows.length === 1,
     query: async (tx, text, values) => (await tx.query(text, values)).rows,
     close: () => pool.end(),
   };

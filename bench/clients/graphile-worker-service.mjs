@@ -25,13 +25,15 @@ export function analyze(db, schema) {
 /** With `collect`, each job holds one order, and the running jobs share their transactions. */
 export async function startOrders({ db, database, schema, accept, settings }) {
   const addJob = (tx, task, payload) =>
-    tx.query(`SELECT id FROM ${schema}_queue.add_job($1, $2)`, [task, JSON.stringify(payload)]);
+    tx.query(db.toStatement('add', `SELECT id FROM ${schema}_queue.add_job($1, $2)`), [task, JSON.stringify(payload)]);
   const order = (payload) =>
     db.transaction(async (tx) => {
       if (Array.isArray(payload)) return addJobs(tx, schema, 'ship', (await insertNewOrders(tx, payload)).map(accept));
       if (!(await db.recordInbox(tx, 'orders', payload.id))) return;
-      await db.insertOrder(tx, payload);
-      await addJob(tx, 'ship', accept(payload));
+      await db.sendBoth(
+        () => db.insertOrder(tx, payload),
+        () => addJob(tx, 'ship', accept(payload)),
+      );
     });
   const task = settings.collect === undefined ? order : collectBatches(order, settings.collect);
   const stop = await start(database, schema, settings, { order: task });

@@ -29,8 +29,10 @@ export async function startOrders({ db, database, schema, accept, settings }) {
   const handleOne = ({ data: order }) =>
     db.transaction(async (tx) => {
       if (!(await db.recordInbox(tx, 'orders', order.id))) return;
-      await db.insertOrder(tx, order);
-      await boss.send('ship', accept(order), { db: { executeSql: (...args) => tx.query(...args) } });
+      await db.sendBoth(
+        () => db.insertOrder(tx, order),
+        () => boss.send('ship', accept(order), { db: { executeSql: (...args) => tx.query(...args) } }),
+      );
     });
   const handle = transactional ? handleTogether : (jobs) => Promise.all(jobs.map(handleOne));
   await boss.work('order', { ...withoutDelay, batchSize, localConcurrency, transactional }, handle);

@@ -5,6 +5,8 @@ const headlines = [
   ['Whole service, default options', 'loopback/per-job', 'graphile-worker'],
   ['Whole service, default options', 'loopback/per-job', 'pg-boss'],
   ['Whole service, default options', 'service/loopback/pg-default', 'hand-written service'],
+  ['Whole service, fast set-up', 'loopback/fast', 'graphile-worker'],
+  ['Whole service, fast set-up', 'loopback/fast', 'pg-boss'],
   ['Whole service, fast set-up', 'service/loopback/pg-fast', 'hand-written service'],
   ['Whole service, TypeORM, database 1 ms away', 'service/remote/typeorm', 'hand-written service'],
   ['Whole service with StanBatch', 'loopback/batched', 'graphile-worker'],

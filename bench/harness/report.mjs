@@ -30,7 +30,7 @@ const units = {
 
 /** A case is in the first table whose key starts its name. */
 const headings = {
-  'job-queues': 'Whole service with default options, against job queues on Postgres',
+  'job-queues': 'Whole service, against job queues on Postgres',
   'jetstream/service': 'Whole service on JetStream',
   'stan/service': 'Whole service on NATS Streaming',
   counts: 'Counts per event of the whole service',
