@@ -1,5 +1,4 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
-import { ClientProxy } from '@nestjs/microservices';
 import type { ReadPacket, WritePacket } from '@nestjs/microservices';
 import { lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
@@ -35,7 +34,7 @@ import type { StanClientEvents } from './listeners/client-events.js';
 import { checkListener } from './listeners/event-hub.js';
 import { SafeLogger } from './log/log.js';
 import { assertPattern } from './metadata/handler-metadata.js';
-import { addStatusSubject, observeStatus } from './patches/nest-versions.js';
+import { addStatusSubject, NestClientProxy, observeStatus } from './patches/nest-versions.js';
 import type { ReplyOf, SendArguments } from './request-contract.js';
 import { sendRequest } from './requests/send-request.js';
 import type { RequestSender } from './requests/send-request.js';
@@ -58,7 +57,7 @@ import { forcedCloseTimeoutMs, getRemainingDrainMs } from './shutdown/drain-budg
  */
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a contract any event or request is taken
 export class ClientStan<TEvents extends Record<string, any> = any, TRequests extends Record<string, any> = any>
-  extends ClientProxy
+  extends NestClientProxy<StanClientEvents>
   implements OnApplicationBootstrap, OnApplicationShutdown
 {
   /** The connection and its problems. @internal */
@@ -95,7 +94,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   /** Emits the current connection status, then each change. */
   override get status(): Observable<StanStatus> {
-    // Only a `StanStatus` is ever emitted, but Nest 10's `ClientProxy` has no type argument to say so.
+    // The class's type argument is `string`, since Nest's ClientsModule rejects a narrower type for a `customClass`.
+    // Only a `StanStatus` is ever emitted.
     return observeStatus(super.status, this._status$) as Observable<StanStatus>;
   }
 

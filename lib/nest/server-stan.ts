@@ -1,7 +1,6 @@
 import type { Logger } from '@nestjs/common';
-import { Server } from '@nestjs/microservices';
 import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs/microservices';
-import type { Observable, ReplaySubject } from 'rxjs';
+import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { NotConnectedError } from '../core/errors/connection.js';
@@ -16,7 +15,7 @@ import type { ProcessingHooks } from './handlers/processing-hooks.js';
 import type { StanServerEvents } from './listeners/event-hub.js';
 import { ServerEvents } from './listeners/server-events.js';
 import { SafeLogger } from './log/log.js';
-import { addStatusSubject, observeStatus } from './patches/nest-versions.js';
+import { addStatusSubject, NestServer, observeStatus } from './patches/nest-versions.js';
 import { ServerLifecycle } from './server/server-lifecycle.js';
 import { ServerRegistration } from './server/server-registration.js';
 import { ServerState } from './server/server-state.js';
@@ -31,15 +30,13 @@ import type { SubscriptionInfo } from './subscriptions/subscriptions.js';
  * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, naming the option
  * @publicApi
  */
-export class ServerStan extends Server implements CustomTransportStrategy {
+export class ServerStan extends NestServer<StanServerEvents, StanStatus> implements CustomTransportStrategy {
   /** An app with several servers gives each its own id with `setTransportId()`, before they listen. */
   override transportId: symbol = STAN_TRANSPORT;
   /** Keeps Nest from logging handler errors, since this transport logs them. */
   override readonly propagatesEventHandlerErrors = true;
   /** A subclass may replace it. */
   protected override readonly logger: Logger = new SafeLogger(ServerStan.name);
-  // Nest 10's `Server` takes no type arguments. This type fits later versions both with and without them.
-  declare protected _status$: ReplaySubject<StanStatus> & ReplaySubject<string>;
   /** Registers the handlers, starts and stops. @internal */
   readonly serverLifecycle: ServerLifecycle;
   /** What health, the metrics and `doctor` read. @internal */
@@ -68,7 +65,7 @@ export class ServerStan extends Server implements CustomTransportStrategy {
 
   /** Emits the current connection status, then each change. */
   override get status(): Observable<StanStatus> {
-    return observeStatus(super.status, this._status$) as Observable<StanStatus>;
+    return observeStatus(super.status, this._status$);
   }
 
   /**

@@ -12,6 +12,7 @@ import { cleanUpAfterTest } from '../support/cleanup.js';
 import type { Contract } from '../support/contract.js';
 import { contract, emitAll, listenerFor, Recorder } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { nestMajor } from '../support/nest-version.js';
 import { collectingLogger, moduleOf } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 
@@ -143,7 +144,8 @@ contract('Nest integration', (t) => {
       expect(await t.broker.facts.subscriptions(subject)).toMatchObject([{ max_inflight: 3 }]);
   });
 
-  it('calls the processing hooks once per event, and the end hook after the handler has finished', async () => {
+  it('calls the processing hooks once per event, and the end hook after the handler has finished', async ({ skip }) => {
+    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
     const subject = fresh('orders');
     const calls: string[] = [];
     const { server } = await t.app({

@@ -21,7 +21,7 @@ export function useFakeTimeAndLog() {
   });
   afterEach(() => {
     vi.useRealTimers();
-    Logger.overrideLogger(['error', 'warn', 'log']);
+    Logger.overrideLogger(false);
   });
   return { lines, errors };
 }

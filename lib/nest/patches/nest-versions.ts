@@ -4,7 +4,7 @@ import * as common from '@nestjs/common';
 import type { DynamicModule, INestApplication, Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { HttpAdapterHost } from '@nestjs/core';
-import { Server } from '@nestjs/microservices';
+import { ClientProxy, Server } from '@nestjs/microservices';
 import type { EventEmitter } from 'node:events';
 import { distinctUntilChanged, ReplaySubject } from 'rxjs';
 import type { Observable } from 'rxjs';
@@ -32,16 +32,25 @@ export function createModuleBuilder<Options>(moduleName: string): common.Configu
   return new Builder<Options>({ moduleName });
 }
 
+/** A base class whose type arguments are ignored on Nest 10, where it takes none. */
+type Generic<Base extends abstract new () => object> = 'status' extends keyof InstanceType<Base>
+  ? Base
+  : // eslint-disable-next-line @typescript-eslint/no-unused-vars -- only their number matters
+    abstract new <_Events, _Status = string>() => InstanceType<Base>;
+
+export const NestServer: Generic<typeof Server> = Server;
+export const NestClientProxy: Generic<typeof ClientProxy> = ClientProxy;
+
 /** Gives a server or client the `_status$` that it inherits from Nest 11 on. */
 export function addStatusSubject(transport: object): void {
   (transport as { _status$?: unknown })._status$ ??= new ReplaySubject(1);
 }
 
 /** @param inherited - `status` of the base class, which Nest 10 does not have */
-export function observeStatus(
-  inherited: Observable<string> | undefined,
-  subject: ReplaySubject<string>,
-): Observable<string> {
+export function observeStatus<Status>(
+  inherited: Observable<Status> | undefined,
+  subject: ReplaySubject<Status>,
+): Observable<Status> {
   return inherited ?? subject.asObservable().pipe(distinctUntilChanged());
 }
 

@@ -12,6 +12,7 @@ import {
 import type { Contract } from '../../support/contract.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
+import { nestMajor } from '../../support/nest-version.js';
 import { testIo } from '../../support/test-io.js';
 
 const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
@@ -116,7 +117,8 @@ contract('headers', (t) => {
     expect((await readAll(t, subject, 2)).map((message) => message.getData())).toEqual(['{"id":7}', '{"id":7}']);
   });
 
-  it("include the metadata from Nest's dispatch hook, which the publisher's headers override", async () => {
+  it("include the metadata from Nest's dispatch hook, which the publisher's headers override", async ({ skip }) => {
+    skip(nestMajor < 12, 'the dispatch hook is new in Nest 12');
     const subject = fresh('ticket');
     const seen = await listen(t, subject);
     const client = await t.client();

@@ -188,7 +188,7 @@ contract(
       const name = toStreamName(subject);
       await makeStream(name, { subjects: [`_migrate.${name}.m`], metadata: { 'nestjs-stan.stage': 'copying' } });
       Logger.overrideLogger(logger);
-      cleanUpAfterTest(() => Logger.overrideLogger(['error', 'warn', 'log']));
+      cleanUpAfterTest(() => Logger.overrideLogger(false));
       const client = await t.client();
       const early = client.emitAsync(subject, 1);
       await eventually(() => logger.lines.some(({ text }) => text.includes('still being copied from STAN')), {

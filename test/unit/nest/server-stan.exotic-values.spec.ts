@@ -37,7 +37,7 @@ afterEach(async () => {
   await settled();
   process.off('unhandledRejection', record);
   process.off('uncaughtException', record);
-  Logger.overrideLogger(['error', 'warn', 'log']);
+  Logger.overrideLogger(false);
   expect(fatal).toEqual([]);
 });
 

@@ -34,7 +34,7 @@ beforeEach(() => {
   lines.length = 0;
   Logger.overrideLogger(collectingLogger);
 });
-afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterEach(() => Logger.overrideLogger(false));
 
 interface Started {
   readonly server: ServerStan;

@@ -19,7 +19,7 @@ import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';
 
 beforeEach(() => Logger.overrideLogger(false));
-afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterEach(() => Logger.overrideLogger(false));
 
 function serve(handler: (data: unknown) => unknown, maxInFlight = 8) {
   return serveBare(async (data: unknown) => handler(data), maxInFlight);

@@ -21,7 +21,7 @@ beforeEach(() => {
   warnings.length = runs.length = 0;
   Logger.overrideLogger(logger);
 });
-afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterEach(() => Logger.overrideLogger(false));
 
 /** Replaces the method and loses the metadata of other decorators, as many libraries do. */
 const Measured = (): MethodDecorator => (_target, _key, descriptor) => {

@@ -7,6 +7,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../../../lib/core/util/clock.js';
 import { brokers } from '../../../support/brokers.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
+import { nestMajor } from '../../../support/nest-version.js';
 import { collectingLogger, moduleOf, startStanClient } from '../../../support/stan-app.js';
 import { eventually } from '../../../support/wait.js';
 
@@ -88,20 +89,27 @@ const rows = [
 ];
 
 describe('an app with forRoot()', () => {
-  it.each(rows)('handles a message once, advises or stays quiet after %s %j', async (main, options, cells) => {
-    const { app, broker, runs, warnings } = await startApp(main, columns, options);
-    const names = Object.keys(columns);
-    const expected = Object.fromEntries(names.map((name, index) => [name, cells[index]]));
-    const client = await startStanClient(broker);
-    for (const name of names) if (name !== 'request') await client.emitAsync(name, {});
-    if (expected.request.runs > 0) await client.sendAsync('request', {});
-    await eventually(() => names.every((name) => runs[name] >= expected[name].runs));
-    await app.close();
+  it.for(rows)(
+    'handles a message once, advises or stays quiet after %s %j',
+    async ([main, options, cells], { skip }) => {
+      skip(main === 'createMicroservice(module)' && nestMajor < 11, 'Nest 10 has no useFactory for a microservice');
+      const { app, broker, runs, warnings } = await startApp(main, columns, options);
+      const names = Object.keys(columns);
+      const expected = Object.fromEntries(names.map((name, index) => [name, cells[index]]));
+      const client = await startStanClient(broker);
+      for (const name of names) if (name !== 'request') await client.emitAsync(name, {});
+      if (expected.request.runs > 0) await client.sendAsync('request', {});
+      await eventually(() => names.every((name) => runs[name] >= expected[name].runs));
+      await app.close();
 
-    const toCell = (name) => ({ runs: runs[name], logged: warnings.filter((text) => text.includes(`Orders.${name}`)) });
-    expect(Object.fromEntries(names.map((name) => [name, toCell(name)]))).toEqual(expected);
-    expect(warnings.filter((text) => !text.includes('Orders.'))).toEqual([]);
-  });
+      const toCell = (name) => ({
+        runs: runs[name],
+        logged: warnings.filter((text) => text.includes(`Orders.${name}`)),
+      });
+      expect(Object.fromEntries(names.map((name) => [name, toCell(name)]))).toEqual(expected);
+      expect(warnings.filter((text) => !text.includes('Orders.'))).toEqual([]);
+    },
+  );
 
   it('leaves no timer behind when it is closed right after the start', async () => {
     const { timerCount } = await startApp('create, startService, close', columns);

@@ -27,7 +27,7 @@ import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 
 beforeEach(() => Logger.overrideLogger(false));
-afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterEach(() => Logger.overrideLogger(false));
 
 /** Wraps each handler, as a subclass may. Both the wrapper and Nest's own function inside it must be called. */
 class WrappingServer extends ServerStan {

@@ -20,7 +20,7 @@ let second: Copy;
 beforeAll(async () => {
   second = await anotherCopy();
 });
-afterAll(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterAll(() => Logger.overrideLogger(false));
 
 /** What a server reports about a handler that throws, and the outcome of the event. */
 async function failWith({ ServerStan, StanEventPattern }: Copy, error: () => Error) {

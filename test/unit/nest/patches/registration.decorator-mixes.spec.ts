@@ -21,7 +21,7 @@ beforeEach(() => {
   warnings.length = logs.length = 0;
   Logger.overrideLogger(logger);
 });
-afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterEach(() => Logger.overrideLogger(false));
 
 /** Nest types its decorator by the method's arguments; these methods have none. */
 const PlainEventPattern = EventPattern as (...values: unknown[]) => MethodDecorator;

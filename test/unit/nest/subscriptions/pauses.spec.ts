@@ -18,7 +18,7 @@ beforeEach(() => {
   lines.length = 0;
   Logger.overrideLogger({ log: () => undefined, warn: record, error: record });
 });
-afterEach(() => Logger.overrideLogger(['error', 'warn', 'log']));
+afterEach(() => Logger.overrideLogger(false));
 
 describe('a subject that is resumed through the control channel', () => {
   it('stays paused, and reports why, while the server rejects the subscription', async () => {

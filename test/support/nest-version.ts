@@ -1,0 +1,9 @@
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { versionAbove } from '../../lib/core/errors/installed-version.js';
+
+const name = '@nestjs/microservices';
+const installed = createRequire(join(process.env['TEST_DEPENDENCIES'] ?? import.meta.dirname, 'package.json'));
+
+/** The major version of Nest in this run, which scripts/test-nest-versions.mjs may have replaced. */
+export const nestMajor = Number.parseInt(versionAbove(dirname(installed.resolve(name)), name)!, 10);
