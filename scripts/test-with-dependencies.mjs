@@ -1,4 +1,4 @@
-// Runs tests with other versions of some packages, for test-nest-versions.mjs and test-library-versions.mjs.
+// Runs tests with other versions of some packages, for the test-*-versions.mjs scripts.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -11,8 +11,13 @@ import { pointerTo } from './json-schema.js';
 export async function loadClassSchemas(): Promise<ClassSchemas> {
   const converter = await loadConverter();
   // Loaded lazily, since a service without classes in its contracts need not install it.
-  const { getMetadataStorage } = await import('class-validator');
-  const storage = getMetadataStorage();
+  const validator = await import('class-validator');
+  const storage = validator.getMetadataStorage();
+  // Earlier versions record `@IsOptional()` exactly like `@ValidateIf()`.
+  if (!('IS_OPTIONAL' in validator))
+    process.emitWarning(
+      'the AsyncAPI document does not allow null for @IsOptional() properties; that needs class-validator 0.14.2 or later',
+    );
   const transformer = await loadTransformerStorage();
   const names = new Map<PayloadClass, string>();
   const named = new Map<string, JsonSchema>();

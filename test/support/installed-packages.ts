@@ -36,5 +36,12 @@ export function useDependenciesFrom(folder: string): Plugin {
     name: 'installed-dependencies',
     enforce: 'pre',
     resolveId: (id) => (names.some((name) => `${id}/`.startsWith(`${name}/`)) ? installed.resolve(id) : undefined),
+    // Vite leaves `require()` to Node, which would load the project's copy.
+    transform(code, id) {
+      if (!id.endsWith('.cts')) return undefined;
+      return code.replaceAll(/require\('([^']+)'\)/g, (call, name: string) =>
+        names.includes(name) ? `require(${JSON.stringify(installed.resolve(name))})` : call,
+      );
+    },
   };
 }

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 
 /**
  * The version of an installed package, resolved through the packages in `via`. `undefined` if it cannot be read, as in
- * a bundle. It reads files synchronously, so use it only for errors.
+ * a bundle. It reads files synchronously, so use it only for errors and at the start.
  */
 export function installedVersion(name: string, via: readonly string[] = []): string | undefined {
   try {

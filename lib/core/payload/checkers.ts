@@ -126,7 +126,7 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   const run = (value: unknown, shouldRun: ConstraintFilter): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
-    const instance = transformer.plainToInstance(type, value) as object;
+    const instance = transformer.plainToClass(type, value) as object;
     // `validateSync()` takes a validator's promise for success, and users rarely declare such a validator as `async`.
     return withoutUnhandledRejections(storage, shouldRun, () => library.validate(instance, validatorOptions)).then(
       (errors) => dtoResult(instance, errors),

@@ -4,7 +4,8 @@ type ToError = (cause: unknown) => Error;
 
 /** The part of class-transformer that is used. */
 interface ClassTransformer {
-  plainToInstance(type: new (...values: never[]) => object, value: unknown): unknown;
+  /** The older name of `plainToInstance()`, which 0.4.0 lacks. */
+  plainToClass(type: new (...values: never[]) => object, value: unknown): unknown;
 }
 
 /**
