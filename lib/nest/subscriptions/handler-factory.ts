@@ -8,6 +8,7 @@ import type { DeliveryPipeline } from '../../core/delivery/delivery-pipeline.js'
 import { redeliveryTimeoutMs } from '../../core/delivery/tracked-event.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import type { DriverMessage } from '../../core/driver/driver.js';
+import { describeCauses } from '../../core/errors/cause-chain.js';
 import { describeError } from '../../core/errors/describe.js';
 import type { ParkingEvent, Gate, GatedHandler } from '../../core/exactly-once/gated-handler.js';
 import { Gates } from '../../core/exactly-once/gates.js';
@@ -243,7 +244,10 @@ export class HandlerFactory {
       storeDeadLetter: (subject: string, deadLetter: DeadLetter) => this.storeDeadLetter(subject, deadLetter),
       findWaitingStream: (service: string) => this.waiting.find(service),
     };
-    return new Gates(setup, handlers, (error) => events.log.error('polling the event store failed; retrying', error));
+    return new Gates(setup, handlers, (error) => {
+      const reason = [describeError(error).message, ...describeCauses(error)].join('; caused by ');
+      events.log.error(`polling the event store failed; retrying: ${reason}`);
+    });
   }
 
   private openBatchInbox(handler: SubscribableHandler, known: StanEventStore | undefined): BatchInbox {
