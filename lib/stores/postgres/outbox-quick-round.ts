@@ -19,7 +19,8 @@ export async function runQuickRound(
   request: QuickRoundRequest,
 ): Promise<QuickRoundResult | undefined> {
   const call = `SELECT * FROM ${schema}.outbox_round($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`;
-  const rows = await query(`${call} UNION ALL ${clearTimeLimit}`, [
+  // Only the last row has no payload.
+  const rows = await query(`${call} WHERE o_payload IS NOT NULL OR ${clearTimeLimit}`, [
     service,
     request.owner,
     request.leaseMs,
@@ -33,7 +34,10 @@ export async function runQuickRound(
     request.maxBytes,
   ]);
   const state = rows.at(-1);
-  if (state === undefined) return undefined;
+  if (state === undefined) {
+    await query(`SELECT ${clearTimeLimit} AS cleared`, []);
+    return undefined;
+  }
   const [lease, ended] = getCells(state);
   return {
     lease: lease as QuickRoundResult['lease'],
@@ -43,13 +47,13 @@ export async function runQuickRound(
 }
 
 /**
- * Clears the `transaction_timeout` that the function has set, and returns no row. A test suite may keep the connection in a
+ * Clears the `transaction_timeout` that the function has set, and is always true. A test suite may keep the connection in a
  * transaction of its own, which the timeout would end. Older versions of pg do not say whether a connection is in one.
  */
-const clearTimeLimit = `SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL
-  WHERE CASE current_setting('transaction_timeout', true)
-          WHEN '10s' THEN set_config('transaction_timeout', '0', true) IS NULL
-        END`;
+const clearTimeLimit = `CASE current_setting('transaction_timeout', true)
+  WHEN '10s' THEN set_config('transaction_timeout', '0', true) IS NOT NULL
+  ELSE true
+END`;
 
 /** Whether the function exists, and this role may execute it. */
 export async function canRunQuickRound(query: Query, schema: string): Promise<boolean> {
