@@ -109,14 +109,14 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return stats.get(service) ?? { waiting: 0, refused: 0, later: 0, oldestMs: 0 };
   }
 
-  /** A session covers all databases of its deployment. Before version 6, the driver also accepts a session of another client. */
+  /** Before version 6, the driver accepts a session of another deployment, and keeps retrying the transaction that then fails. */
   private warnIfOtherHosts(session: MongoSession): void {
     const hosts = formatHosts(session.clientOptions);
     if (hosts === this.hosts || hosts === undefined || this.hosts === undefined) return;
     if (!this.hostWarnings.allows(hosts)) return;
     new Logger('MongoEventStore').warn(
       `the outbox was given a session of a client for ${describeValue(hosts)}, but the store's client is for ` +
-        `${describeValue(this.hosts)}. A commit on another deployment does not store the event: start the session with the ` +
+        `${describeValue(this.hosts)}. A transaction cannot span two deployments: start the session with the ` +
         "store's client",
     );
   }
