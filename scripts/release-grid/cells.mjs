@@ -4,7 +4,7 @@
  * `count` events arrive at once, and each run takes `runMs`. Every `failsEvery`th event fails once, and every
  * `slowEvery`th takes `slowMs`. At `deployAtMs`, new instances replace the running ones. At `restartAtMs`, all instances
  * stop, which interrupts long runs, and then new ones start. `latencyMs` is the one-way delay to the broker. `only` selects
- * the handlers and timeouts that a workload can affect, to keep the grid quick.
+ * the cells of a workload or handler by name, to keep the grid quick.
  */
 const workloads = {
   backlog: { count: 64, runMs: 500, instances: 1 },
@@ -19,6 +19,8 @@ const workloads = {
     instances: 3,
     restartAtMs: 5_000,
     ackWaitMs: 600_000,
+    // A worker that got no job also sends less afterwards, so idle traffic would favour a release that shares badly.
+    idleMs: 0,
     only: /(concurrency|lanes).* \/ (no timeout|timeout 30 min)/,
   },
   'restart with latency': {
@@ -52,11 +54,16 @@ const handlers = {
   backoff: { options: { concurrency: 2, backoffMs: [5_000, 60_000] }, needsJetStream: true },
   perKey: { options: { perKey: { key: getCustomer, concurrency: 1 } }, needsJetStream: true },
   'rate limit': { options: { rateLimit: { perSecond: 2 } }, needsJetStream: true },
-  'lanes and concurrency 2': { options: { lane: getCustomer, concurrency: 2 }, orderBy: getCustomer },
+  'lanes and concurrency 2': {
+    options: { lane: getCustomer, concurrency: 2 },
+    orderBy: getCustomer,
+    only: /restart|latency|no timeout/,
+  },
   'lanes and rate limit': {
     options: { lane: getCustomer, rateLimit: { perSecond: 10 } },
     orderBy: getCustomer,
     needsJetStream: true,
+    only: /restart|latency|no timeout/,
   },
 };
 
@@ -68,16 +75,19 @@ export function listCells(pattern) {
   for (const broker of ['stan', 'jetstream'])
     for (const [workloadName, workload] of Object.entries(workloads))
       cells.push(...listRow(broker, workloadName, workload));
-  return cells.filter(({ name, workload }) => workload.only?.test(name) !== false && new RegExp(pattern).test(name));
+  return cells.filter(({ name, filters }) =>
+    [...filters, new RegExp(pattern)].every((filter) => filter?.test(name) ?? true),
+  );
 }
 
 function listRow(broker, workloadName, workload) {
   const isJetStream = broker === 'jetstream';
   return Object.entries(handlers)
     .filter(([, { needsJetStream }]) => isJetStream || !needsJetStream)
-    .flatMap(([handlerName, { options, orderBy }]) =>
+    .flatMap(([handlerName, { options, orderBy, only }]) =>
       Object.entries(timeouts).map(([timeoutName, timeoutMs]) => ({
         name: [broker, workloadName, handlerName, timeoutName].join(' / '),
+        filters: [workload.only, only],
         isJetStream,
         workload,
         options: { ...options, timeoutMs, ackWaitMs: workload.ackWaitMs },

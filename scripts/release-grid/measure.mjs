@@ -2,10 +2,15 @@
 // use the same embedded broker, so that only the transport differs.
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import timers from 'node:timers';
 import { pathToFileURL } from 'node:url';
 import { build } from 'rolldown';
 
 import { listCells } from './cells.mjs';
+
+// The library captures these when it loads, for its limits on I/O. In real time, those would expire on a busy machine.
+globalThis.setTimeout = (...args) => timers.setTimeout(...args);
+globalThis.clearTimeout = (timer) => timers.clearTimeout(timer);
 
 const [checkout, brokerCheckout, only] = process.argv.slice(2);
 const { resolve } = createRequire(join(checkout, 'package.json'));
@@ -24,7 +29,6 @@ const { VirtualNetwork } = await importSimulation('virtual-network.ts');
 
 const subject = 'work';
 const healthIntervalMs = 5_000;
-const idleMs = 60_000;
 /** On STAN with a timeout of 30 minutes, each failure in a lane costs half an hour. */
 const maxWorkMs = 2 * 3_600_000;
 
@@ -46,7 +50,7 @@ class Scenario {
   }
 
   async run() {
-    const { count, instances, deployAtMs, restartAtMs } = this.cell.workload;
+    const { count, instances, deployAtMs, restartAtMs, idleMs = 60_000 } = this.cell.workload;
     while (this.instances.length < instances) await this.startInstance();
     const client = new ClientStan(this.createConnection('shop'));
     await client.connect();
