@@ -1,5 +1,6 @@
 // Runs one example of docs/reference/switching.md. test/e2e/docs/switching/services.ts copies this file next to it.
 import 'reflect-metadata';
+import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -8,7 +9,8 @@ import { firstValueFrom } from 'rxjs';
 
 const [example, role] = process.argv.slice(2);
 const subject = 'ticket.updated';
-const warn = (text) => process.send({ warning: String(text) });
+// On a busy machine, Nest 10 warns that a module was slow to serialize.
+const warn = (text) => /is taking \S+ to serialize/.test(text) || process.send({ warning: String(text) });
 Logger.overrideLogger({ log: () => undefined, warn, error: warn });
 process.on('disconnect', () => process.exit(1));
 
@@ -43,14 +45,17 @@ async function startOld() {
   const { NatsJetStreamClientProxy } = await import('@nestjs-plugins/nestjs-nats-jetstream-transport');
   const app = await NestFactory.create(page.AppModule);
   await app.init();
+  let closed;
   if (role === 'listener') {
     const { server } = app.connectMicroservice(page.microservice);
     await app.startAllMicroservices();
     // Nest's transport and the JetStream plugin do not wait until the server has their subscriptions.
     await (server.natsClient ?? server.nc)?.flush();
+    // The STAN plugin does not wait for its session to close.
+    if (example === 'stan.before') closed = once(server.connection, 'close');
   }
   const tokens = { 'nats.before': 'NATS', 'stan.before': Publisher, 'jetstream.before': NatsJetStreamClientProxy };
-  return createCommands(app, app.get(tokens[example]));
+  return { ...createCommands(app, app.get(tokens[example])), close: () => app.close().then(() => closed) };
 }
 
 function startLoop() {
