@@ -1,3 +1,4 @@
+import { queryObjects } from 'node:v8';
 import { expect, it } from 'vitest';
 
 import { DeliveryCredit } from '../../../../../lib/drivers/jetstream/reading/delivery-credit.js';
@@ -27,4 +28,21 @@ it('a busy member keeps one pull request open for its expired events, not one fo
   receive();
   pull();
   expect(batches).toEqual([1, 9]);
+});
+
+it('keeps no more settled messages in memory than open ones', () => {
+  class Message {
+    arrivedAtMs = 0;
+    isOpen = true;
+    holdsCredit = true;
+  }
+  const credit = new DeliveryCredit({ maxInFlight: 64 }, 1_000, new FakeClock(), () => undefined);
+  const settleAllButOne = () => {
+    for (let count = 0; count < 50; count += 1) credit.arrived(new Message() as JetStreamMessage);
+    for (const message of credit.listUnacked().slice(1)) credit.settled(message);
+  };
+  settleAllButOne();
+
+  expect(queryObjects(Message, { format: 'count' })).toBeLessThanOrEqual(2);
+  expect(credit.listUnacked()).toHaveLength(1);
 });
