@@ -81,6 +81,7 @@ export class StanSession {
   private readonly reconnectDelay: ReconnectDelay;
   /** Subscriptions that the server has not confirmed or rejected yet. */
   private readonly pendingSubscriptions = new Set<StanSubscriptionObject>();
+  private readonly pendingCloses: StanSubscriptionObject[] = [];
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
@@ -253,7 +254,13 @@ export class StanSession {
     this.inbound?.remove(sid);
   }
 
-  /** Frees a subscription that was rejected or cannot be closed. The vendor's client would keep it. */
+  /** Does not wait for the reply. A session may survive an outage, and the server would keep sending to the subscription. */
+  closeWhenReady(native: StanSubscriptionObject): void {
+    if (this.isReady()) native.close();
+    else this.pendingCloses.push(native);
+  }
+
+  /** Frees a subscription that the server has not confirmed. The vendor's client would keep it. */
   discard({ inbox, inboxSub }: StanSubscriptionObject): void {
     if (this.client === undefined || !this.isAlive()) return;
     Reflect.deleteProperty(this.client.subMap ?? {}, inbox);
@@ -427,6 +434,7 @@ export class StanSession {
     if (this.transport.isLost() || (this.state !== 'up' && this.state !== 'silent')) return;
     this.state = 'up';
     this.failUnackedPublishes();
+    for (const native of this.pendingCloses.splice(0)) native.close();
     this.listener.onResponsive(silentMs);
   }
 
@@ -443,6 +451,7 @@ export class StanSession {
     this.state = 'up';
     this.failUnackedPublishes();
     this.pings?.start();
+    for (const native of this.pendingCloses.splice(0)) native.close();
     this.listener.onTransportRestored(isOtherServer);
   }
 

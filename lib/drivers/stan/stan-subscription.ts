@@ -176,8 +176,7 @@ export class StanSubscription implements DriverSubscription {
         // An event may arrive before the confirmation, which then starts a timer that must end with the session.
         if (!isReady) return;
         stopListening();
-        if (session.isReady()) native.close();
-        else session.discard(native);
+        session.closeWhenReady(native);
         isReady = false;
       };
       const receiver: MessageReceiver = (bytes, from, to) => {
@@ -254,8 +253,7 @@ export class StanSubscription implements DriverSubscription {
     if (!attachment.isReady) await attachment.confirmed.catch(() => undefined);
     if (!attachment.isReady) return undefined;
     if (attachment.session.isReady()) return this.requestClose(attachment);
-    // The transport is down, and the session reports that it could not close.
-    attachment.session.discard(attachment.native);
+    attachment.session.closeWhenReady(attachment.native);
     return undefined;
   }
 

@@ -242,13 +242,16 @@ describe('a new subscription', () => {
     expect([client.subMap, nats.unsubscribed]).toEqual([{}, [harness.requested[0]!.inboxSub]]);
   });
 
-  it("removes a subscription from the vendor's client if it is closed while the transport is down", async () => {
+  it('sends the close request after the reconnect if the transport was down', async () => {
     const harness = await Harness.connected();
     const { client, nats } = await harness.newSession();
     const subscription = await harness.added('orders');
     client.emit('disconnect');
     await subscription.close();
-    expect([client.subMap, nats.unsubscribed]).toEqual([{}, [harness.requested[0]!.inboxSub]]);
+    expect(harness.requested[0]!.closeCount).toBe(0);
+    client.emit('reconnect');
+    nats.reply('');
+    expect(harness.requested[0]!.closeCount).toBe(1);
   });
 
   it('ends the session if the server does not reply', async () => {
