@@ -96,6 +96,8 @@ jobs:
           - TEST_ROUNDS=8 npx vitest run --project stress test/stress/broker
           - DAY_SEEDS=1-1000 npx vitest run --project unit test/unit/models/ordinary-days.spec.ts
           - DAY_SEEDS=1-1000 npx vitest run --project unit test/unit/models/bad-days.spec.ts
+          - npx vitest run --project stress test/stress/growth
+          - npx vitest run --project stress test/stress/soak
           - MATRIX=. npx vitest run --project faults-real test/faults/matrix
     steps:
       - uses: actions/checkout@v4
