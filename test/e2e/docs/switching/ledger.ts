@@ -13,7 +13,7 @@ export class Ledger {
   async publish(): Promise<number[]> {
     const before = this.published.length;
     for (const publisher of this.publishers) {
-      for (let count = 0; count < 10; count++) {
+      for (let count = 0; count < 10; count += 1) {
         const id = this.published.length + 1;
         this.published.push(id);
         await publisher.call('emit', createTicket(id));
