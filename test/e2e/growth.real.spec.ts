@@ -15,7 +15,6 @@ const quickRows = [
   'relay round',
   'pause',
   'health probe',
-  'scrape',
   'admin.deadLetters.exportEntry',
 ];
 

@@ -37,6 +37,15 @@ contract(
       expect(app.server.problems()).toEqual([]);
     });
 
+    it('logs their number if a backlog has aged out of a stream that allows TTLs', async () => {
+      const { manager, stream, publish, serve } = await createStoppedService({ allow_msg_ttl: true, max_age: 1e9 });
+      await publish(...upTo(5));
+      await t.eventually(async () => (await manager.streams.info(stream)).state.messages === 0);
+      await manager.streams.update(stream, { max_age: 3_600e9 });
+
+      expect((await serve()).warnings()).toEqual([expect.stringContaining('up to 5 events')]);
+    });
+
     it('reports only a loss if the stream is still full', async () => {
       const { publish, serve } = await createStoppedService({ max_msgs: 20 });
       await publish(...upTo(60));

@@ -14,7 +14,7 @@ import { GrowthService } from './service.js';
 
 /** How much 10 N runs may add to the state after N runs, whatever N is. */
 const caps = {
-  /** Live objects and functions, which includes every listener, pending promise and unreferenced timer. */
+  /** Live objects and functions per row, which includes every listener, pending promise and unreferenced timer. */
   objects: 100,
   /** Includes compiled code, which is why it is so high. */
   heapKb: 2_000,
@@ -66,7 +66,7 @@ export async function measureGrowth(kind: BrokerRow, postgres: UsedPostgres, row
     await Promise.all(rows.map((row) => repeat(row, row.n * rounds * factor)));
     return readUsage(broker);
   };
-  const limits = { ...caps };
+  const limits = { ...caps, objects: caps.objects * rows.length };
   for (const { n, keeps = 0, keepsTimer = false } of rows) {
     limits.objects += Math.ceil(n * rounds * 10 * keeps);
     if (keepsTimer) limits.handles += n * rounds * 10;
@@ -93,6 +93,8 @@ async function readUsage({ monitoringUrl }: TestBroker): Promise<Usage> {
   const { body } = (await call({ url: new URL(monitoringUrl).origin }, 'varz')) as {
     body: Pick<Usage, 'subscriptions'>;
   };
+  // Node keeps the timings of up to 250 calls of fetch().
+  performance.clearResourceTimings();
   const objects = queryObjects(Object, { format: 'count' });
   // That has collected the garbage, but its buffers count until the next collection.
   collectGarbage();

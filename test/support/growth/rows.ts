@@ -221,8 +221,8 @@ const serviceRows: Row[] = [
 function get(route: string, query = '', more: Partial<Row> = {}): Row {
   const run: Step = async (shop, subject) => {
     await shop.request(`${route}?${query.replace('SUBJECT', subject)}`);
-    // Any action, even an invalid one, clears the results that the dashboard shares for five seconds.
-    await shop.request('api/resume', {}, 400);
+    // An action clears the results that the dashboard shares for five seconds.
+    await shop.request('api/outbox/retry', { service });
   };
   return { name: `GET /${route}`, isRoute: true, n: 2, prepare: deliver, run, ...more };
 }

@@ -135,9 +135,9 @@ export class GrowthService {
   }
 
   /** Calls a route of the dashboard; a POST if there is a body. */
-  async request<Body>(path: string, body?: object, expectedStatus = 200): Promise<Body> {
+  async request<Body>(path: string, body?: object): Promise<Body> {
     const response = await call({ url: `${await this.app.getUrl()}/stan/` }, path, body && { body });
-    if (response.status !== expectedStatus) throw new Error(`${path}: status ${response.status}, ${response.text}`);
+    if (response.status !== 200) throw new Error(`${path}: status ${response.status}, ${response.text}`);
     return response.body as Body;
   }
 
