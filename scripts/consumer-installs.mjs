@@ -6,8 +6,9 @@ import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 
-/** The ends of the peer range. A bare major version means its newest release. */
+/** The ends of each major version; test/consumers has 10.0.0. A bare major version means its newest release. */
 const nestVersions = {
+  'newest-nest10': { common: '10', core: '10', microservices: '10', 'platform-express': '10' },
   'oldest-nest11': { common: '11.0.0', core: '11.0.0', microservices: '11.0.0', 'platform-express': '11.0.0' },
   'newest-nest11': { common: '11', core: '11', microservices: '11', 'platform-express': '11' },
   'oldest-nest12': { common: '12.0.0', core: '12.0.0', microservices: '12.0.1', 'platform-express': '12.0.0' },
@@ -26,13 +27,18 @@ export function listInstalls(isAll) {
       sources.map((source) => ({ name: `${nest}-${manager}-${source}`, nest, manager, source })),
     ),
   );
-  const few = ['oldest-nest11-npm-tarball', 'newest-nest11-pnpm-tarball', 'oldest-nest12-pnpm-tarball'];
+  const few = [
+    'newest-nest10-pnpm-tarball',
+    'oldest-nest11-npm-tarball',
+    'newest-nest11-pnpm-tarball',
+    'oldest-nest12-pnpm-tarball',
+  ];
   return isAll ? all : all.filter(({ name }) => few.includes(name));
 }
 
 /** An app with the dependencies that the README lists. Nest 12 has no CommonJS build. */
 export function writeApp(folder, { nest }, example) {
-  const isCommonJs = nest.endsWith('11');
+  const isCommonJs = !nest.endsWith('12');
   const dependencies = {
     ...Object.fromEntries(Object.entries(nestVersions[nest]).map(([name, version]) => [`@nestjs/${name}`, version])),
     'class-validator': isCommonJs ? '0.14.4' : '0.15.1',

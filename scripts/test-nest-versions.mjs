@@ -1,18 +1,27 @@
-// Runs the tests of the patches and of requests on the oldest supported Nest and on the newest release of each major version.
+// Runs the tests of the patches and of requests on Nest 10.0.0 and 11.0.0, and on the newest release of each major version.
 // Only Nest's own packages are installed, into .cache/nest-versions. Other versions: `node scripts/test-nest-versions.mjs 12.3.0`.
+// `--all` adds the ways to start an app, the harness and the other contract tests.
+import { parseArgs } from 'node:util';
 import { listVersions, testWithDependencies } from './test-with-dependencies.mjs';
 
-const ranges = process.argv.length > 2 ? process.argv.slice(2) : ['11.0.0', '11', '12'];
-const packages = ['common', 'core', 'microservices', 'platform-express'].map((name) => `@nestjs/${name}`);
+const { values, positionals } = parseArgs({ options: { all: { type: 'boolean' } }, allowPositionals: true });
+const ranges = positionals.length > 0 ? positionals : ['10.0.0', '10', '11.0.0', '11', '12'];
+const names = ['common', 'core', 'microservices', 'platform-express'];
+if (values.all) names.push('platform-fastify', 'testing');
+const packages = names.map((name) => `@nestjs/${name}`);
 const tests = [
   'test/unit/nest/patches',
   'test/unit/nest/metadata',
   ...['contracts', 'failures', 'replies'].map((name) => `test/contract/requests/${name}.spec.ts`),
 ];
+if (values.all)
+  tests.push('test/unit/nest/module', 'test/unit/nest/start-service', 'test/unit/testing', 'test/contract');
 const projects = ['--project', 'unit', '--project', 'contract'];
 
 const results = ranges.map((range) => {
   const dependencies = Object.fromEntries(packages.map((name) => [name, range]));
+  // Before version 12, Nest's own NATS transport uses this client.
+  if (values.all) dependencies.nats = '2';
   const path = ['nest-versions', encodeURIComponent(range)];
   const { folder, outcome } = testWithDependencies(path, dependencies, [...projects, ...tests]);
   return { outcome, text: `Nest ${range} (${listVersions(folder, packages.slice(1, 3))}): ${outcome}` };

@@ -13,7 +13,7 @@ const tests = [
   'test/unit/core/payload/contract-rules.spec.ts',
   'test/unit/drivers/jetstream/connection',
   'test/unit/telemetry',
-  'test/contract/cli/doctor-database.spec.ts',
+  'test/contract/cli/find-in-event-store.spec.ts',
   ...['connecting', 'nats-headers', 'requests', 'without-internals'].map(
     (name) => `test/contract/jetstream/${name}.spec.ts`,
   ),

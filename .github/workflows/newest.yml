@@ -42,7 +42,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        node: [20, 22, 24, 26]
         nats-server: [v2.10, latest]
     steps:
       - uses: actions/checkout@v4
@@ -50,13 +50,35 @@ jobs:
         with: { node-version: '${{ matrix.node }}' }
       - run: npm ci
       - run: npm run server:install -- --nats-server ${{ matrix.nats-server }}
+      # The newest NATS client needs Node 22.
       - run: >-
           npm install --no-save @nestjs/common@latest @nestjs/core@latest @nestjs/microservices@latest
           @nestjs/platform-express@latest @nestjs/testing@latest
+          ${{ matrix.node != 20 && '@nats-io/transport-node@latest @nats-io/jetstream@latest' || '' }}
       - run: npm run build
       - run: >-
           npx vitest run --project unit --project contract --project stores --project contract-real --project differential
           --project contract-jetstream
+  # The contract tests on Nest 10, and each optional peer at both ends of its range.
+  peer-versions:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { node: 20, script: test-nest-versions.mjs --all 10.0.0 }
+          - { node: 20, script: test-nest-versions.mjs --all 10 }
+          - { node: 20, script: test-peer-versions.mjs oldest }
+          - { node: 26, script: test-peer-versions.mjs newest }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+        with: { node-version: '${{ matrix.node }}' }
+      - run: npm ci
+      - run: npm run server:install
+      - run: npm run build
+      - run: node scripts/${{ matrix.script }}
   # The habits of handlers on the oldest and the newest version of each database library.
   library-versions:
     runs-on: ubuntu-latest

@@ -4,6 +4,7 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientStan, ServerStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
 import { expect, it } from 'vitest';
+import { getServer } from '../../lib/nest/patches/nest-versions.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -47,7 +48,7 @@ contract('handlers for subjects from the configuration', (t) => {
       onServer: (created) => created.addHandler(subject, async () => undefined, true, {}),
       configure: (app) => {
         (app as unknown as { registerListeners(): void }).registerListeners();
-        (Reflect.get(app, 'serverInstance') as ServerStan).setTransportId(Symbol('other'));
+        (getServer(app) as ServerStan).setTransportId(Symbol('other'));
       },
     });
     expect(server.subscriptions()).toMatchObject([{ subject }]);

@@ -199,7 +199,8 @@ contract('Nest integration', (t) => {
     const statuses: string[] = [];
     const app = await t.app({
       controllers: [listenerFor(fresh('orders'), {}, () => undefined)],
-      configure: (nest) => void nest.status.subscribe((status) => statuses.push(status)),
+      configure: (nest) =>
+        void (nestMajor < 11 ? Reflect.get(nest, 'server') : nest).status.subscribe((status) => statuses.push(status)),
     });
     expect(statuses.at(-1)).toBe('connected');
     expect(app.server.unwrap<{ clientID: string }>()).toBeInstanceOf(Object);

@@ -115,7 +115,10 @@ export function collectingLogger(): CollectingLogger {
   return {
     lines,
     log: keep('log'),
-    warn: keep('warn'),
+    warn: (message: unknown, ...rest: unknown[]) => {
+      // Nest 10.4 warns if it takes over 10 ms to hash a module, which depends on the machine's load.
+      if (rest.at(-1) !== 'ModuleTokenFactory') keep('warn')(message, ...rest);
+    },
     error: keep('error'),
     debug: keep('debug'),
     verbose: keep('verbose'),

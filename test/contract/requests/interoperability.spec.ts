@@ -18,6 +18,7 @@ import { z } from 'zod';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
+import { nestMajor } from '../../support/nest-version.js';
 import { collectReplies, createResponder, internalError, startResponder } from '../../support/requests.js';
 import { collectingLogger, moduleOf } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
@@ -54,7 +55,7 @@ contract(
       const nats = app.connectMicroservice({ transport: Transport.NATS, options: { servers: [t.broker.url] } });
       if (strategy !== undefined) app.connectMicroservice({ strategy });
       await app.startAllMicroservices();
-      await nats.unwrap<{ flush(): Promise<void> }>().flush();
+      await (nestMajor < 11 ? Reflect.get(nats, 'server').natsClient : nats.unwrap()).flush();
       return logger.lines;
     }
 
