@@ -75,9 +75,12 @@ export function addPackage({ manager, source }, { folder, tarball }) {
   const wanted = source === 'git' ? git : tarball;
   if (manager === 'npm')
     return [['npm', ['install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error', wanted], 900]];
-  // pnpm builds a package from git only if the app allows it.
+  // pnpm builds a package from git only if the app allows it. It also wants a decision on Nest 10's install script.
   const key = source === 'git' ? `nestjs-stan@${git}` : 'nestjs-stan';
-  writeFileSync(join(folder, 'pnpm-workspace.yaml'), `allowBuilds:\n  ${JSON.stringify(key)}: true\n`);
+  writeFileSync(
+    join(folder, 'pnpm-workspace.yaml'),
+    `allowBuilds:\n  ${JSON.stringify(key)}: true\n  '@nestjs/core': false\n`,
+  );
   return [['npx', ['--yes', `pnpm@${pnpmVersion}`, 'add', '--prefer-offline', wanted], 900]];
 }
 

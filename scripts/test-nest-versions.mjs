@@ -2,6 +2,7 @@
 // Only Nest's own packages are installed, into .cache/nest-versions. Other versions: `node scripts/test-nest-versions.mjs 12.3.0`.
 // `--all` adds the ways to start an app, the harness and the other contract tests.
 import { parseArgs } from 'node:util';
+import pkg from '../package.json' with { type: 'json' };
 import { listVersions, testWithDependencies } from './test-with-dependencies.mjs';
 
 const { values, positionals } = parseArgs({ options: { all: { type: 'boolean' } }, allowPositionals: true });
@@ -17,11 +18,15 @@ const tests = [
 if (values.all)
   tests.push('test/unit/nest/module', 'test/unit/nest/start-service', 'test/unit/testing', 'test/contract');
 const projects = ['--project', 'unit', '--project', 'contract'];
+/** Nest's own NATS transport uses `nats` before version 12, and the others must load the same copy of Nest as the tests. */
+const companions = {
+  nats: '2',
+  ...Object.fromEntries(Object.entries(pkg.devDependencies).filter(([name]) => name.includes('nestjs-cls'))),
+};
 
 const results = ranges.map((range) => {
   const dependencies = Object.fromEntries(packages.map((name) => [name, range]));
-  // Before version 12, Nest's own NATS transport uses this client.
-  if (values.all) dependencies.nats = '2';
+  if (values.all) Object.assign(dependencies, companions);
   const path = ['nest-versions', encodeURIComponent(range)];
   const { folder, outcome } = testWithDependencies(path, dependencies, [...projects, ...tests]);
   return { outcome, text: `Nest ${range} (${listVersions(folder, packages.slice(1, 3))}): ${outcome}` };

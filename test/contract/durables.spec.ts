@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';
 import { useEventLoopTime } from '../support/event-loop-time.js';
 import { fresh } from '../support/fresh.js';
+import { nestMajor } from '../support/nest-version.js';
 import { collectingLogger } from '../support/stan-app.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually } from '../support/wait.js';
@@ -95,7 +96,7 @@ contract('durables', (t) => {
       ],
       configure: (app) => {
         app.useLogger(logger);
-        app.status.subscribe((status) => {
+        (nestMajor < 11 ? Reflect.get(app, 'server') : app).status.subscribe((status) => {
           if (status !== 'connected' || isSpoilt) return;
           isSpoilt = true;
           proxy.swallow('toClient');

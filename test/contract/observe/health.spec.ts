@@ -8,6 +8,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { Contract } from '../../support/contract.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
+import { nestMajor } from '../../support/nest-version.js';
 import { latch } from '../../support/wait.js';
 
 contract(
@@ -48,7 +49,8 @@ contract(
       expect(Object.values(result.lag ?? {})).toEqual([null]);
     });
 
-    it('maps to a Terminus response: 200 when degraded, an error when down', async () => {
+    it('maps to a Terminus response: 200 when degraded, an error when down', async ({ skip }) => {
+      skip(nestMajor < 12, 'Terminus 12 needs Nest 12; test/consumers covers earlier versions');
       const { indicator, emit } = await startSlowApp(t, { degradedAbove: 0, downAbove: 5 });
       const module = await Test.createTestingModule({ imports: [TerminusModule.forRoot({ logger: false })] }).compile();
       const health = await module.resolve(HealthCheckService);
