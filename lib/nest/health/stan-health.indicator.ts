@@ -6,7 +6,7 @@ import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { StanOutbox } from '../stan-outbox.js';
 import { checkLag, parseLagRules } from './lag-health.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
-import { hasOldTerminus } from './terminus.js';
+import { createHealthCheckError, dropsDegraded, needsErrorIfDown } from './terminus.js';
 
 /**
  * A health indicator for @nestjs/terminus: `up` only while each session is open, its transport is connected and every
@@ -32,6 +32,7 @@ export class StanHealthIndicator {
   /** The connections to other clusters, by their name in the result. */
   private readonly others = new Map<string, { readonly source: StanHealthSource; status?: StanStatus }>();
   private hasOldTerminus: boolean | undefined;
+  private readonly throwsIfDown = needsErrorIfDown();
 
   /** @param sources - the connections to monitor, by their name in the result */
   constructor(sources: Readonly<Record<string, StanHealthSource>>, options: StanHealthOptions = {}) {
@@ -61,10 +62,19 @@ export class StanHealthIndicator {
 
   /**
    * Checks only the connections: `HealthCheckService.check([() => stan.isHealthy('stan')])`. Use it for readiness only:
-   * in a liveness probe it would restart every pod while the broker is down.
+   * in a liveness probe it would restart every pod while the broker is down. In an app with Terminus 10, it throws
+   * if the result is `down`, as that version requires.
    */
   isHealthy<Key extends string = 'stan'>(
     key: Key = 'stan' as Key,
+  ): Record<Key, { status: 'up' | 'down'; [connection: string]: string }> {
+    const results = this.readConnectionHealth(key);
+    if (this.throwsIfDown && results[key].status === 'down') throw createHealthCheckError(results);
+    return results;
+  }
+
+  private readConnectionHealth<Key extends string>(
+    key: Key,
   ): Record<Key, { status: 'up' | 'down'; [connection: string]: string }> {
     for (const source of this.idle) source.onApplicationBootstrap?.();
     const used = [...this.latest].filter(([name]) => needsConnection(this.sources[name]));
@@ -77,14 +87,16 @@ export class StanHealthIndicator {
   /**
    * Checks the connections, their problems and, with the option `lag`, the lag of the subscriptions. Use it for
    * readiness only: in a liveness probe a backlog would restart every replica at once, and grow with each restart.
-   * Never rejects: if the monitoring port does not respond, the result is `degraded`. `Status` exists for Terminus 11,
+   * It rejects only in an app with Terminus 10, for a `down` result, which is then in the error's `causes`.
+   * If the monitoring port does not respond, the result is `degraded`. `Status` exists for Terminus 11,
    * whose types allow only `up` and `down`. That version drops a `degraded` result, so in an app that has it, the result is
    * repeated as `up` under `<key>Degraded`.
    */
   async check<Key extends string = 'stan', Status extends StanHealthStatus = StanHealthStatus>(
     key: Key = 'stan' as Key,
   ): Promise<Record<Key, StanHealthResult<Status>>> {
-    const { status, ...connections } = this.isHealthy('stan').stan;
+    const { status, ...connections } = (this.throwsIfDown ? this.readConnectionHealth('stan') : this.isHealthy('stan'))
+      .stan;
     const { status: lagStatus, ...lagDetails } =
       this.lag === undefined ? noLag : await checkLag(this.lag, this.lag.subscriptions ?? this.subscribed());
     const others = [...this.others].filter(([, { source, status }]) => status !== 'closed' && needsConnection(source));
@@ -114,7 +126,8 @@ export class StanHealthIndicator {
       status: status === 'down' && !isOutageTolerated ? 'down' : live,
     };
     const results = { [key]: result } as unknown as Record<Key, StanHealthResult<Status>>;
-    if (result.status !== 'degraded' || !(this.hasOldTerminus ??= hasOldTerminus())) return results;
+    if (this.throwsIfDown && result.status === 'down') throw createHealthCheckError(results);
+    if (result.status !== 'degraded' || !(this.hasOldTerminus ??= dropsDegraded())) return results;
     // Terminus reads the entries. A controller that returns the result itself sends it without the copy.
     const withCopy = { ...results, [`${key}Degraded`]: { ...result, status: 'up' } };
     return Object.defineProperty(withCopy, 'toJSON', { value: () => results });

@@ -121,6 +121,6 @@ export function provideLateShutdown(): Provider[] {
   return [{ provide, inject: [{ token: ModulesContainer, optional: true }], useFactory }];
 }
 
-function isNest10(): boolean {
+export function isNest10(): boolean {
   return !('status' in Server.prototype);
 }
