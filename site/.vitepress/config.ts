@@ -91,6 +91,7 @@ const sidebar = [
     '/reference/benchmarks': 'Benchmarks',
     '/reference/comparison': 'Comparison',
     '/reference/nest-patches': 'Patches of Nest',
+    '/reference/support': 'Support and stability',
     '/reference/upgrading': 'Upgrading',
   }),
 ];
