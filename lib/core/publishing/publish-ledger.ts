@@ -64,6 +64,7 @@ export class PublishLedger {
   private count = 0;
   private sentCount = 0;
   private bytes = 0;
+  private bytesAtLastAck = 0;
   /** Whether a publish has timed out since the last ack. */
   private hasTimedOut = false;
   private closed = false;
@@ -88,6 +89,7 @@ export class PublishLedger {
       onAcked: ({ id }) => {
         if (id > this.newestAckedId) this.newestAckedId = id;
         this.hasTimedOut = false;
+        this.bytesAtLastAck = this.bytes;
       },
       onExpired: () => (this.hasTimedOut = true),
       onLossProven: (publishes) => this.onLossProven(publishes),
@@ -117,6 +119,14 @@ export class PublishLedger {
   /** What counts against `maxPendingPublishBytes` now. */
   get pendingBytes(): number {
     return this.bytes + Math.max(0, this.queues.size - maxIdleQueues) * queueOverheadBytes;
+  }
+
+  /**
+   * Whether most of the buffer was filled since the last ack of a working broker. An older backlog may belong to other
+   * callers, so waiting for it can help.
+   */
+  isInBurst(): boolean {
+    return this.bytesAtLastAck <= this.bytes / 2 && this.isBrokerAcking();
   }
 
   /** False if the client is disconnected, or any publish waits for its stream or for an overdue ack. */
@@ -183,7 +193,7 @@ export class PublishLedger {
     const { pendingBytes } = this;
     if (pendingBytes + getBufferedBytes(subject, data, headerText) > maxPendingPublishBytes) {
       const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
-      error.isBurst = this.isBrokerAcking();
+      error.isBurst = this.isInBurst();
       return error;
     }
     return undefined;

@@ -226,7 +226,7 @@ export class Publisher {
       if (isPromise(bytes)) bytes.catch(() => undefined);
       const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
       // If most of the buffer waits for a serializer, a service that the serializer calls may be down.
-      error.isBurst = this.encodings.bytes < pendingBytes / 2 && ledger()?.isBrokerAcking() === true;
+      error.isBurst = this.encodings.bytes < pendingBytes / 2 && ledger()?.isInBurst() === true;
       queueMicrotask(() => outcome.settle(error, undefined));
       return;
     }

@@ -406,6 +406,13 @@ describe('a full publish buffer', () => {
     expect(tallies.map(({ ownFailures }) => ownFailures)).toEqual([1, 1, 1, 1]);
   });
 
+  it('is an outage if an earlier backlog fills it, although the broker acks', async () => {
+    const harness = await LedgerHarness.connected(options);
+    await overflow(harness);
+    harness.driver.openAttempts[0].ack();
+    expect(isOutageError(await overflow(harness))).toBe(true);
+  });
+
   it('is an outage while the client is not connected', async () => {
     expect(isOutageError(await overflow(new LedgerHarness(options)))).toBe(true);
   });
