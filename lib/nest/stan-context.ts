@@ -38,7 +38,13 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   isAwaited = false;
   /** Set once Nest has passed an error of this run to the exception filters. @internal */
   filtered:
-    | { readonly error: unknown; hasFilterFailed: boolean; hasNoResult?: boolean; readonly isCatchAll?: boolean }
+    | {
+        readonly error: unknown;
+        hasFilterFailed: boolean;
+        hasNoResult?: boolean;
+        hasObservable?: boolean;
+        readonly isCatchAll?: boolean;
+      }
     | undefined = undefined;
 
   /** @internal */

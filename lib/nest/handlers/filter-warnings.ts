@@ -4,7 +4,7 @@ import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { StanContext } from '../stan-context.js';
 
 /**
- * Logs the errors of one handler that a filter for HTTP hides by accident: it returns nothing, or crashes with a TypeError.
+ * Logs the errors of one handler that a filter for HTTP hides by accident: it returns no observable, or crashes with a TypeError.
  * Any other result is deliberate, and may keep a secret out of the log. Only the first few different errors are logged,
  * and the 10th, 100th, 1000th … of all.
  */
@@ -18,7 +18,7 @@ export class FilterWarnings {
   ) {}
 
   onSuccess(context: StanContext): void {
-    if (context.filtered?.hasNoResult === true)
+    if (context.filtered?.hasObservable === false)
       this.report(context, 'an exception filter swallowed the error, which counts as a success');
   }
 
@@ -31,9 +31,9 @@ export class FilterWarnings {
   }
 
   private report(context: StanContext, outcome: string): void {
-    const { error, isCatchAll = false } = context.filtered ?? {};
-    // A filter for one type of error may exist to hide its text.
-    const message = isCatchAll ? errorText(error) : describeError(error).name;
+    const { error, isCatchAll = false, hasNoResult = false, hasFilterFailed = false } = context.filtered ?? {};
+    // A filter for one type of error, or one that returns a value, may exist to hide the text.
+    const message = isCatchAll && (hasNoResult || hasFilterFailed) ? errorText(error) : describeError(error).name;
     this.count += 1;
     if (!this.messages.allows(message) && !Number.isInteger(Math.log10(this.count))) return;
     this.warn(

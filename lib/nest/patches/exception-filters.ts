@@ -1,6 +1,6 @@
 import type { ArgumentsHost, Type } from '@nestjs/common';
 import type { BaseRpcExceptionFilter } from '@nestjs/microservices';
-import { throwError } from 'rxjs';
+import { isObservable, throwError } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { HandlerDelivery } from '../../core/delivery/run.js';
@@ -80,6 +80,7 @@ function passFailures(handle: Handle): Handle {
       error: exception,
       hasFilterFailed: false,
       hasNoResult: false,
+      hasObservable: false,
       isCatchAll: reachesCatchAll(this, exception),
     };
     if (isStanContext(context)) {
@@ -87,7 +88,8 @@ function passFailures(handle: Handle): Handle {
       context.filtered ??= filtered;
     } else if (isRequestContext(context)) recordException(context, exception);
     const check = (result: unknown): unknown => {
-      filtered.hasNoResult = result === undefined;
+      filtered.hasNoResult = result === undefined || result === null;
+      filtered.hasObservable = isObservable(result);
       return isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
     };
     const onThrow = (thrown: unknown): unknown => {

@@ -34,6 +34,7 @@ const respond = (_error, host) => host.switchToHttp().getResponse().status(500);
 describe("a handler's error behind an exception filter", () => {
   it.each([
     ['resolves with nothing', async () => undefined, 'acked', swallowed],
+    ['resolves with null', async () => null, 'acked', swallowed],
     [
       'catches all, beside one for another type',
       [{ catch: respond }, createFilter(RangeError, respond)],
@@ -44,6 +45,13 @@ describe("a handler's error behind an exception filter", () => {
     ['rejects with a TypeError', async (error, host) => respond(error, host), 'failed', replaced],
   ])('is logged if the filter %s', async (_name, filter, outcome, warnings) => {
     expect(await failBehind(filter)).toEqual({ outcomes: [outcome], warnings });
+  });
+
+  it('is logged only by name if the filter returns the body of an HTTP response', async () => {
+    expect(await failBehind(() => ({ statusCode: 500 }))).toEqual({
+      outcomes: ['acked'],
+      warnings: [expect.stringMatching(/swallowed .*: Error \(1 hidden/)],
+    });
   });
 
   it('is logged if it comes from an observable', async () => {
