@@ -117,7 +117,9 @@ function toJson(root: unknown): string | undefined {
 
 function reduceError(value: unknown): unknown {
   if (!isError(value)) return value;
-  const fields = ['name', 'code', 'message'].map((key): [string, unknown] => [key, Reflect.get(value, key)]);
+  // The message of a Nest exception may be just "Bad Request Exception".
+  const message = errorDetail(value, () => undefined) ?? value.message;
+  const fields = Object.entries({ name: value.name, code: (value as { readonly code?: unknown }).code, message });
   return Object.fromEntries(fields.filter(([, field]) => typeof field === 'string' || typeof field === 'number'));
 }
 

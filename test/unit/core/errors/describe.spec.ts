@@ -103,3 +103,9 @@ describe('an error inside a thrown value', () => {
     expect(errorText(Object.assign(thrown, { self: thrown }))).toBe('{ error, self }');
   });
 });
+
+it('shows the details of a Nest exception inside a thrown object', () => {
+  const getResponse = () => ({ message: ['email invalid'], statusCode: 400 });
+  const error = Object.assign(new Error('Bad Request Exception'), { getResponse });
+  expect(errorText({ error })).toBe('{"error":{"name":"Error","message":"email invalid"}}');
+});
