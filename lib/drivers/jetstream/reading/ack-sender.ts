@@ -19,6 +19,8 @@ export class AckSender implements MessageAcks {
   private isDetached = false;
   /** The ack waits that would have ended by this time were cut short. */
   private expiredUntilMs = -Infinity;
+  /** The ack waits that end by this time began before the connection was last lost. */
+  private interruptedUntilMs = -Infinity;
   private isClosed = false;
 
   constructor(
@@ -78,6 +80,7 @@ export class AckSender implements MessageAcks {
   /** Call it when the connection is lost. Naks then wait for `flushBufferedAcks()`, when the other members are known. */
   detach(): void {
     this.isDetached = true;
+    this.interruptedUntilMs = this.host.clock.nowMs() + this.request.ackWaitMs;
   }
 
   /** Call it when another member has made the server redeliver all unacked events. */
@@ -118,14 +121,15 @@ export class AckSender implements MessageAcks {
   private send(reply: string, text: Uint8Array, untilMs = Infinity): boolean {
     const connection = this.host.connection();
     if (connection === undefined || !this.host.isReady() || (this.isDetached && untilMs < Infinity)) {
+      if (untilMs < Infinity) this.interruptedUntilMs = Math.max(this.interruptedUntilMs, untilMs);
       // An ack stays valid after a reconnect, since it belongs to the consumer and not to the connection.
       if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text, untilMs]);
       return true;
     }
     // After the ack wait the server redelivers anyway, and a nak would take the event from the member that has it by then.
-    // Without other members, a late nak is still useful for its delay.
+    // Without other members or a lost connection, a late nak is still useful for its delay.
     const isLate = untilMs <= Math.max(this.host.clock.nowMs(), this.expiredUntilMs);
-    if (isLate && (text === nakText || this.hasOtherMembers())) return true;
+    if (isLate && (text === nakText || (untilMs <= this.interruptedUntilMs && this.hasOtherMembers()))) return true;
     try {
       connection.publish(reply, text);
       return true;

@@ -36,8 +36,17 @@ it.each([
   expect(sent).toEqual(expected);
 });
 
-it('a run that fails after its ack wait sends no nak if there are other members', async () => {
+it('a run that fails after its ack wait keeps its delay if the connection was never lost', async () => {
   const { clock, sent, respond } = createSender(true);
+  await clock.advance(30_000);
+  respond();
+  expect(sent).toEqual(['+ACK', delayedNak]);
+});
+
+it('a run that fails after a reconnect and its ack wait sends no nak if there are other members', async () => {
+  const { sender, clock, sent, respond } = createSender(true);
+  sender.detach();
+  sender.flushBufferedAcks();
   await clock.advance(30_000);
   respond();
   expect(sent).toEqual(['+ACK']);
