@@ -132,7 +132,9 @@ export class ExtendableAckWait extends AckWaitPolicy {
 
   /** Offers the queued events to the other instances, until the queue is empty. */
   shareSurplus(): void {
-    this.surplusChecks.start();
+    const { maxDeliveries = Infinity, sparesOutages } = this.setup.options;
+    // After a restart a release counts as a delivery, so an event's first failure could be its last.
+    if (maxDeliveries === Infinity || sparesOutages === true) this.surplusChecks.start();
   }
 
   close(): void {

@@ -183,9 +183,9 @@ describe('the waiting events of a long job', () => {
 });
 
 describe('events that were fetched only to be sorted', () => {
-  async function fetchSurplus() {
+  async function fetchSurplus(limit = {}) {
     const peer = { isWaiting: false };
-    const options = { timeoutMs: false, ackWaitMs: 600_000 };
+    const options = { timeoutMs: false, ackWaitMs: 600_000, ...limit };
     const instance = createInstance(options, { hasWaitingMember: async () => peer.isWaiting });
     await instance.deliver([1, 2, 3]);
     instance.pipeline.shareSurplus();
@@ -199,6 +199,13 @@ describe('events that were fetched only to be sorted', () => {
     peer.isWaiting = true;
     await instance.clock.advance(1_000);
     expect(instance.sent.released).toEqual([2, 3]);
+  });
+
+  it('are kept if the delivery count alone makes a dead letter', async () => {
+    const { instance, peer } = await fetchSurplus({ maxDeliveries: 5, deadLetter: { subject: 'dead' } });
+    peer.isWaiting = true;
+    await instance.clock.advance(10_000);
+    expect(instance.sent.released).toEqual([]);
   });
 
   it('lose no delivery if they return to the same instance', async () => {
