@@ -415,7 +415,9 @@ contract(
         await client.emitAsync(subject, 3);
         await advanceUntil(() => expect(second.seen).toEqual([3]));
         await second.close();
-        expect(second.log.filter(({ level }) => level === 'warn' || level === 'error')).toEqual([]);
+        expect(second.log.filter(({ level }) => level === 'warn' || level === 'error')).toEqual([
+          { level: 'warn', text: expect.stringMatching(/^up to 2 events .* had been removed .* had a TTL/) },
+        ]);
         await operator.update(subject, { max_msgs: 1 });
         for (const id of [4, 5, 6]) await client.emitAsync(subject, id);
         expect(await getLost()).toBe(2);
