@@ -19,7 +19,7 @@ export class AckSender implements MessageAcks {
   private isDetached = false;
   /** The ack waits that would have ended by this time were cut short. */
   private expiredUntilMs = -Infinity;
-  /** The ack waits that end by this time began before the connection was last lost. */
+  /** The ack waits that end by this time began before the last lost connection or takeover. */
   private interruptedUntilMs = -Infinity;
   private isClosed = false;
 
@@ -86,6 +86,7 @@ export class AckSender implements MessageAcks {
   /** Call it when another member has made the server redeliver all unacked events. */
   expireAckWaits(): void {
     this.expiredUntilMs = this.host.clock.nowMs() + this.request.ackWaitMs;
+    this.interruptedUntilMs = this.expiredUntilMs;
   }
 
   flushBufferedAcks(): void {

@@ -60,3 +60,13 @@ it('a nak right after a reconnect is dropped if another member turns out to have
   sender.flushBufferedAcks();
   expect(sent).toEqual(['+ACK']);
 });
+
+it('a nak is dropped after a takeover, even if an in-progress ack has followed the reconnect', async () => {
+  const { sender, clock, sent } = createSender(true);
+  sender.detach();
+  await clock.advance(1_000);
+  sender.expireAckWaits();
+  sender.flushBufferedAcks();
+  sender.respond({ reply: 'reply', arrivedAtMs: clock.nowMs() } as never, Buffer.from(delayedNak));
+  expect(sent).toEqual([]);
+});
