@@ -79,6 +79,8 @@ export class AckSender implements MessageAcks {
 
   /** Call it when the connection is lost. Naks then wait for `flushBufferedAcks()`, when the other members are known. */
   detach(): void {
+    // A pinned client keeps its order with naks, so they must not wait.
+    if (this.request.singleActive === true) return;
     this.isDetached = true;
     this.interruptedUntilMs = this.host.clock.nowMs() + this.request.ackWaitMs;
   }
@@ -130,7 +132,7 @@ export class AckSender implements MessageAcks {
     // After the ack wait the server redelivers anyway, and a nak would take the event from the member that has it by then.
     // Without other members or a lost connection, a late nak is still useful for its delay.
     const isLate = untilMs <= Math.max(this.host.clock.nowMs(), this.expiredUntilMs);
-    if (isLate && (text === nakText || (untilMs <= this.interruptedUntilMs && this.hasOtherMembers()))) return true;
+    if (isLate && untilMs <= this.interruptedUntilMs && (text === nakText || this.hasOtherMembers())) return true;
     try {
       connection.publish(reply, text);
       return true;

@@ -7,13 +7,13 @@ import { FakeClock } from '../../../../support/fake-clock.js';
 const delayedNak = '-NAK {"delay":1000}';
 
 /** `respond()` sends each kind of response for an event that arrives now. */
-function createSender(hasOtherMembers: boolean) {
+function createSender(hasOtherMembers: boolean, singleActive = false) {
   const sent: string[] = [];
   const clock = new FakeClock();
   const link = { isUp: true };
   const connection = { publish: (_reply: string, text: Buffer) => sent.push(text.toString()) };
   const host = { clock, isReady: () => link.isUp, connection: () => connection };
-  const [request, requests] = [{ ackWaitMs: 30_000 }, { settled: () => undefined }];
+  const [request, requests] = [{ ackWaitMs: 30_000, singleActive }, { settled: () => undefined }];
   const sender = new AckSender(request as never, 'inbox', requests as never, host as never, () => hasOtherMembers);
   const message = { reply: 'reply', arrivedAtMs: clock.nowMs() };
   const respond = () => {
@@ -40,7 +40,7 @@ it('a run that fails after its ack wait keeps its delay if the connection was ne
   const { clock, sent, respond } = createSender(true);
   await clock.advance(30_000);
   respond();
-  expect(sent).toEqual(['+ACK', delayedNak]);
+  expect(sent).toEqual(['+ACK', '-NAK', delayedNak]);
 });
 
 it('a run that fails after a reconnect and its ack wait sends no nak if there are other members', async () => {
@@ -69,4 +69,11 @@ it('a nak is dropped after a takeover, even if an in-progress ack has followed t
   sender.flushBufferedAcks();
   sender.respond({ reply: 'reply', arrivedAtMs: clock.nowMs() } as never, Buffer.from(delayedNak));
   expect(sent).toEqual([]);
+});
+
+it('with singleActive, a nak right after a reconnect is sent at once', () => {
+  const { sender, sent, respond } = createSender(true, true);
+  sender.detach();
+  respond();
+  expect(sent).toEqual(['+ACK', '-NAK', delayedNak]);
 });
