@@ -95,6 +95,7 @@ async function install(name) {
     // TypeScript 5.1 does not see that these two types are the same for a generic subject.
     if (name === 'nest10-oldest')
       typedEvents = typedEvents.replace('data: ShopEvents[S]', "data: import('nestjs-stan').PayloadOf<ShopEvents, S>");
+    mkdirSync(join(folder, 'src'), { recursive: true });
     writeFileSync(join(folder, 'src', 'typed-events.ts'), typedEvents);
     cpSync(join(consumers, 'shared', 'health.ts'), join(folder, 'src', 'health.ts'));
     const isCommonJs = !name.endsWith('-esm');
