@@ -9,7 +9,12 @@ const inProgressText = Buffer.from('+WPI');
 /** The limit of acks buffered while disconnected. Events beyond it are redelivered. */
 const maxBufferedAcks = 65_536;
 
-/** Sends the acks, naks and in-progress acks of one subscription. Acks and naks are buffered while disconnected. */
+/**
+ * Sends the acks, naks and in-progress acks of one subscription. Acks and naks are buffered while disconnected.
+ *
+ * If an event's ack wait has ended before a reconnect, its nak is dropped, since it could take the event from another
+ * member. A delay is still sent if there is no other member.
+ */
 export class AckSender implements MessageAcks {
   private readonly confirmations: AckConfirmations;
   private readonly bufferedAcks: [reply: string, text: Uint8Array, untilMs: number][] = [];
@@ -17,10 +22,8 @@ export class AckSender implements MessageAcks {
   private extending: { readonly messages: JetStreamMessage[]; readonly confirmed: Promise<boolean> } | undefined;
   private hasSentDelayedNak = false;
   private isDetached = false;
-  /** The ack waits that would have ended by this time were cut short. */
+  /** The ack waits with a deadline up to this time had ended before the last reconnect. */
   private expiredUntilMs = -Infinity;
-  /** The ack waits that end by this time began before the last lost connection or takeover. */
-  private interruptedUntilMs = -Infinity;
   private isClosed = false;
 
   constructor(
@@ -80,19 +83,17 @@ export class AckSender implements MessageAcks {
   /** Call it when the connection is lost. Naks then wait for `flushBufferedAcks()`, when the other members are known. */
   detach(): void {
     // A pinned client keeps its order with naks, so they must not wait.
-    if (this.request.singleActive === true) return;
-    this.isDetached = true;
-    this.interruptedUntilMs = this.host.clock.nowMs() + this.request.ackWaitMs;
+    this.isDetached = this.request.singleActive !== true;
   }
 
   /** Call it when another member has made the server redeliver all unacked events. */
   expireAckWaits(): void {
     this.expiredUntilMs = this.host.clock.nowMs() + this.request.ackWaitMs;
-    this.interruptedUntilMs = this.expiredUntilMs;
   }
 
   flushBufferedAcks(): void {
     this.isDetached = false;
+    this.expiredUntilMs = Math.max(this.expiredUntilMs, this.host.clock.nowMs());
     for (const [reply, text, untilMs] of this.bufferedAcks.splice(0)) this.send(reply, text, untilMs);
   }
 
@@ -124,15 +125,11 @@ export class AckSender implements MessageAcks {
   private send(reply: string, text: Uint8Array, untilMs = Infinity): boolean {
     const connection = this.host.connection();
     if (connection === undefined || !this.host.isReady() || (this.isDetached && untilMs < Infinity)) {
-      if (untilMs < Infinity) this.interruptedUntilMs = Math.max(this.interruptedUntilMs, untilMs);
       // An ack stays valid after a reconnect, since it belongs to the consumer and not to the connection.
       if (this.bufferedAcks.length < maxBufferedAcks) this.bufferedAcks.push([reply, text, untilMs]);
       return true;
     }
-    // After the ack wait the server redelivers anyway, and a nak would take the event from the member that has it by then.
-    // Without other members or a lost connection, a late nak is still useful for its delay.
-    const isLate = untilMs <= Math.max(this.host.clock.nowMs(), this.expiredUntilMs);
-    if (isLate && untilMs <= this.interruptedUntilMs && (text === nakText || this.hasOtherMembers())) return true;
+    if (untilMs <= this.expiredUntilMs && (text === nakText || this.hasOtherMembers())) return true;
     try {
       connection.publish(reply, text);
       return true;

@@ -43,13 +43,17 @@ it('a run that fails after its ack wait keeps its delay if the connection was ne
   expect(sent).toEqual(['+ACK', '-NAK', delayedNak]);
 });
 
-it('a run that fails after a reconnect and its ack wait sends no nak if there are other members', async () => {
+it.each([
+  ['sends no nak if its ack wait ended during the outage', 30_000, ['+ACK']],
+  ['keeps its delay if its ack wait outlasted the outage', 1_000, ['+ACK', '-NAK', delayedNak]],
+])('a run that fails after a reconnect %s', async (_title, downMs, expected) => {
   const { sender, clock, sent, respond } = createSender(true);
   sender.detach();
+  await clock.advance(downMs);
   sender.flushBufferedAcks();
   await clock.advance(30_000);
   respond();
-  expect(sent).toEqual(['+ACK']);
+  expect(sent).toEqual(expected);
 });
 
 it('a nak right after a reconnect is dropped if another member turns out to have the event', () => {
