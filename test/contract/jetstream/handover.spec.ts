@@ -11,27 +11,35 @@ const job = { ...durableQueue('video'), concurrency: 1, ackWaitMs: 600_000 };
 contract(
   'jobs that move between instances',
   (t) => {
-    it('workers that start one after another share the unacked jobs of a stopped service', async () => {
-      const subject = fresh('video');
-      const received: number[] = [];
-      const neverAcks = listenerFor(subject, { ...job, ackMode: 'manual' }, (id: number) => void received.push(id));
-      const stopped = await t.app({ controllers: [neverAcks], server: { drainTimeoutMs: 100 } });
-      await emitAll(await t.client(), subject, [1, 2, 3]);
-      await eventually(() => expect(received).toHaveLength(3));
-      await stopped.close();
+    it.each([{}, { backoffMs: [600_000] }])(
+      'workers with %j that start one after another share the unacked jobs of a stopped service',
+      async (more) => {
+        const subject = fresh('video');
+        const options = { ...job, ...more, deadLetter: { subject: fresh('dead') } };
+        const received: number[] = [];
+        const neverAcks = listenerFor(
+          subject,
+          { ...options, ackMode: 'manual' },
+          (id: number) => void received.push(id),
+        );
+        const stopped = await t.app({ controllers: [neverAcks], server: { drainTimeoutMs: 100 } });
+        await emitAll(await t.client(), subject, [1, 2, 3]);
+        await eventually(() => expect(received).toHaveLength(3));
+        await stopped.close();
 
-      const running: number[] = [];
-      const mayEnd = latch();
-      const worker = listenerFor(subject, job, async (id: number) => {
-        running.push(id);
-        await mayEnd.promise;
-      });
-      for (const expected of [[1], [1, 2], [1, 2, 3]]) {
-        await t.app({ controllers: [worker] });
-        await eventually(() => expect(running).toEqual(expected));
-      }
-      mayEnd.open();
-    });
+        const running: number[] = [];
+        const mayEnd = latch();
+        const worker = listenerFor(subject, options, async (id: number) => {
+          running.push(id);
+          await mayEnd.promise;
+        });
+        for (const expected of [[1], [1, 2], [1, 2, 3]]) {
+          await t.app({ controllers: [worker] });
+          await eventually(() => expect(running).toEqual(expected));
+        }
+        mayEnd.open();
+      },
+    );
 
     it('an instance does not retry a job that another one has taken over while it was disconnected', async () => {
       const subject = fresh('video');

@@ -133,8 +133,9 @@ export class ExtendableAckWait extends AckWaitPolicy {
   /** Offers the queued events to the other instances, until the queue is empty. */
   shareSurplus(): void {
     const { maxDeliveries = Infinity, sparesOutages } = this.setup.options;
-    // After a restart a release counts as a delivery, so an event's first failure could be its last.
-    if (maxDeliveries === Infinity || sparesOutages === true) this.surplusChecks.start();
+    const countsFailures = sparesOutages === true || this.setup.retryRecords !== undefined;
+    // Otherwise a release counts as a delivery after a restart, so an event's first failure could be its last.
+    if (maxDeliveries === Infinity || countsFailures) this.surplusChecks.start();
   }
 
   close(): void {
