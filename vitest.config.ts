@@ -41,7 +41,7 @@ const globalSetup = 'test/support/postgres/sql-store.setup.ts';
 const unit = { folder: 'unit', testTimeout: 60_000, isolate: false };
 const contract = { folder: 'contract', testTimeout: 120_000, isolate: false };
 const faults = { folder: 'faults', testTimeout: 300_000, isolate: false };
-const e2e = { folder: 'e2e', testTimeout: 240_000 };
+const e2e = { folder: 'e2e', testTimeout: 240_000, isolate: false };
 
 /** A weekly project runs in the gate only with the files that are tagged `gate/BROKER`. */
 const projects: Record<string, ProjectConfig & { folder: string; broker?: string; isWeekly?: boolean }> = {
@@ -61,7 +61,7 @@ const projects: Record<string, ProjectConfig & { folder: string; broker?: string
   'faults-jetstream': { ...faults, broker: 'jetstream', exclude: [needsRealServer] },
   e2e: { ...e2e, include: ['{test/e2e,sample-app}/**/*.spec.ts'], exclude: [needsRealServer] },
   'e2e-real': { ...e2e, broker: stanBrokers, include: [`test/e2e/${needsRealServer}`] },
-  stores: { folder: 'stores', testTimeout: 120_000 },
+  stores: { folder: 'stores', testTimeout: 120_000, isolate: false },
   // The traces diverge if other tests delay their timers, so they run last.
   differential: { folder: 'differential', testTimeout: 120_000, sequence: { groupOrder: 1 } },
   released: { folder: 'released', testTimeout: 120_000, isolate: false },

@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { rolldown } from 'rolldown';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
+import { isGate } from '../support/scope.js';
 
 const project = join(import.meta.dirname, '../..');
 
@@ -100,20 +101,22 @@ describe('an app bundled into one file, without node_modules', () => {
     await promisify(compiler.close.bind(compiler))();
   }
 
-  it.each([
-    ['rolldown', bundleWithRolldown],
-    ['webpack', bundleWithWebpack],
-  ])('includes payload validation and the dashboard page when built by %s', async (_, bundle) => {
-    // Bundle inside the project, so that its packages resolve. The result runs elsewhere.
-    mkdirSync(join(project, '.cache'), { recursive: true });
-    const sources = mkdtempSync(join(project, '.cache', 'one-file-'));
-    const folder = mkdtempSync(join(tmpdir(), 'one-file-'));
-    cleanUpAfterTest(() => [sources, folder].forEach((path) => rmSync(path, { recursive: true })));
-    writeFileSync(join(sources, 'app.mjs'), program);
-    const file = join(folder, 'app.cjs');
-    await bundle(join(sources, 'app.mjs'), file);
-    // A path into the project would let the bundle load what it lacks.
-    writeFileSync(file, readFileSync(file, 'utf8').replaceAll(project, '/nowhere'));
-    expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a\ntrue\n');
-  });
+  const bundlers = { rolldown: bundleWithRolldown, ...(!isGate && { webpack: bundleWithWebpack }) };
+
+  it.each(Object.entries(bundlers))(
+    'includes payload validation and the dashboard page when built by %s',
+    async (_, bundle) => {
+      // Bundle inside the project, so that its packages resolve. The result runs elsewhere.
+      mkdirSync(join(project, '.cache'), { recursive: true });
+      const sources = mkdtempSync(join(project, '.cache', 'one-file-'));
+      const folder = mkdtempSync(join(tmpdir(), 'one-file-'));
+      cleanUpAfterTest(() => [sources, folder].forEach((path) => rmSync(path, { recursive: true })));
+      writeFileSync(join(sources, 'app.mjs'), program);
+      const file = join(folder, 'app.cjs');
+      await bundle(join(sources, 'app.mjs'), file);
+      // A path into the project would let the bundle load what it lacks.
+      writeFileSync(file, readFileSync(file, 'utf8').replaceAll(project, '/nowhere'));
+      expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a\ntrue\n');
+    },
+  );
 });

@@ -13,18 +13,18 @@ import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
 import { bundleProgram } from '../support/processes/bundle.js';
-import { getSeeds } from '../support/scope.js';
+import { getSeeds, isGate } from '../support/scope.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 const seeds = getSeeds();
 /**
- * The same runs must fail without the version gate. That only checks the test itself, so a few runs on one broker are
- * enough.
+ * The same runs must fail without the version gate. That only checks the test itself, so a few weekly runs on one
+ * broker are enough.
  */
-const seedsWithoutGate = seeds.slice(0, 3);
+const seedsWithoutGate = isGate ? [] : seeds.slice(0, 3);
 
 /** Kills per run. One is enough to show that the version gate is missing. */
-const [killsWithGate, killsWithoutGate] = [5, 1];
+const [killsWithGate, killsWithoutGate] = [isGate ? 2 : 5, 1];
 
 /** A killed database takes long to restart on a busy machine. */
 const timeouts = { timeout: 600_000 };
@@ -45,12 +45,12 @@ const onServers = { clock: 'real', withoutEmbedded: true } as const;
 
 describe('PostgresEventStore', () => {
   const postgres = usePostgres();
-  survivesKilledMembers({ keys: 60, versions: 20 }, () => effectsInPostgres(postgres));
+  survivesKilledMembers({ keys: isGate ? 20 : 60, versions: 20 }, () => effectsInPostgres(postgres));
 });
 
 describeWithMongo('MongoEventStore', () => {
   const mongo = useMongo();
-  const load = { keys: 25, versions: 20 };
+  const load = { keys: isGate ? 10 : 25, versions: 20 };
   survivesKilledMembers(load, () => effectsInMongo(mongo));
 
   contract(

@@ -1,3 +1,4 @@
+// @module-tag weekly
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { ClientStan, ServerStan, StanStatus } from 'nestjs-stan';
