@@ -99,19 +99,19 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s whose errors cont
 
       const lines = commands.flatMap((line) => [line, `${line} --json`]);
       const outputs = await Promise.all(lines.map((line) => runCommand(broker, ...line.split(' '))));
-      const places = { ...(await read()), deadLetters, outputs };
+      const searched = { ...(await read()), deadLetters, outputs };
       await server.close();
       await eventually(() => health.isHealthy().stan.status === 'down');
-      const leaks = Object.entries({ ...places, duringOutage: await read() }).filter(([, found]) =>
+      const leaks = Object.entries({ ...searched, duringOutage: await read() }).filter(([, found]) =>
         toText(found).toUpperCase().includes(marker),
       );
       expect(Object.fromEntries(leaks)).toEqual({});
 
       // Empty output would pass the search too.
       expect(outputs.filter(({ out }) => out === '')).toEqual([]);
-      for (const found of [places.log, places.spans, outputs, ...deadLetters])
+      for (const found of [searched.log, searched.spans, outputs, ...deadLetters])
         expect(toText(found)).toContain('declined');
-      for (const found of [places.prometheus, places.openTelemetry]) expect(toText(found)).toContain('charge');
+      for (const found of [searched.prometheus, searched.openTelemetry]) expect(toText(found)).toContain('charge');
     },
   );
 });
