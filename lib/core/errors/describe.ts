@@ -98,29 +98,41 @@ function truncate(text: string, length: number): string {
  * Like `JSON.stringify()`, but reduces each error to its name, code and message. The other fields and the `toJSON()` of
  * an HTTP client's error contain its request, with the credentials.
  */
-function toJson(root: unknown): string | undefined {
+function toJson(root: unknown, isNested = false): string | undefined {
+  const reduce = (value: unknown): unknown => (isError(value) ? reduceError(value, isNested) : value);
   // One copy per object, so that JSON.stringify() still detects a cycle.
   const copies = new Map<object, object>();
-  return JSON.stringify(reduceError(root), (_key, given: unknown) => {
-    const value = reduceError(given);
+  return JSON.stringify(reduce(root), (_key, given: unknown) => {
+    const value = reduce(given);
     if (typeof value !== 'object' || value === null || !Object.values(value).some(isError)) return value;
     // A replacer sees a value only after its toJSON(), so errors are replaced in their parent.
     const copy =
       copies.get(value) ??
       (Array.isArray(value)
-        ? value.map(reduceError)
-        : Object.fromEntries(Object.entries(value).map(([key, field]) => [key, reduceError(field)])));
+        ? value.map(reduce)
+        : Object.fromEntries(Object.entries(value).map(([key, field]) => [key, reduce(field)])));
     copies.set(value, copy);
     return copy;
   });
 }
 
-function reduceError(value: unknown): unknown {
-  if (!isError(value)) return value;
-  // The message of a Nest exception may be just "Bad Request Exception".
-  const message = errorDetail(value, () => undefined) ?? value.message;
-  const fields = Object.entries({ name: value.name, code: (value as { readonly code?: unknown }).code, message });
+/** @param isNested - true within the details of a Nest exception, which may contain that exception */
+function reduceError(error: Error, isNested: boolean): object {
+  const message =
+    readMaskedMessage(error) ??
+    errorDetail(error, (details) => (isNested ? undefined : toJson(details, true))) ??
+    error.message;
+  const fields = Object.entries({ name: error.name, code: (error as { readonly code?: unknown }).code, message });
   return Object.fromEntries(fields.filter(([, field]) => typeof field === 'string' || typeof field === 'number'));
+}
+
+/** An error's `toJSON()` may mask a secret in its message. Nothing else of its result is used. */
+function readMaskedMessage(error: Error & { toJSON?(): { readonly message?: unknown } }): unknown {
+  try {
+    return error.toJSON?.().message;
+  } catch {
+    return undefined;
+  }
 }
 
 function toText(value: unknown): string {

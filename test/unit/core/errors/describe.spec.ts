@@ -1,7 +1,7 @@
 import { runInNewContext } from 'node:vm';
 import { HttpException } from '@nestjs/common';
 import { RpcException } from '@nestjs/microservices';
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { describeValue, errorText, listed } from '../../../../lib/core/errors/describe.js';
 import { redactServerUrl } from '../../../../lib/core/errors/redact.js';
 
@@ -69,7 +69,7 @@ it('a long list of names in a message ends with the number of omitted names', ()
 });
 
 describe('an error inside a thrown value', () => {
-  const toJSON = vi.fn(() => 'secret');
+  const toJSON = () => ({ config: { token: 'secret' } });
   const fields = { code: 'E_CARD', config: { token: 'secret' }, toJSON };
   const error = Object.assign(new Error('declined'), fields);
   const shown = { name: 'Error', code: 'E_CARD', message: 'declined' };
@@ -89,7 +89,21 @@ describe('an error inside a thrown value', () => {
     ],
   ])('is shown by name, code and message in %s', (_, thrown, expected) => {
     expect(JSON.parse(errorText(thrown))).toEqual(expected);
-    expect(toJSON).not.toHaveBeenCalled();
+  });
+
+  it('keeps the message that its toJSON() has masked', () => {
+    const masked = Object.assign(new Error('bad key secret'), {
+      toJSON: () => ({ ...toJSON(), message: 'bad key ***' }),
+    });
+    expect(errorText([masked])).toBe('[{"name":"Error","message":"bad key ***"}]');
+  });
+
+  it('keeps the object of a Nest exception, even if that contains the exception', () => {
+    const details = { code: 'OUT_OF_STOCK', error };
+    const exception = new RpcException(details);
+    Object.assign(details, { exception });
+    expect(errorText([exception])).toContain('OUT_OF_STOCK');
+    expect(errorText([exception])).not.toContain('secret');
   });
 
   it('leaves the other values as JSON shows them, and the thrown value unchanged', () => {
