@@ -92,7 +92,8 @@ export class FailureHandler {
     // The error of a call that a timeout has aborted would look like an outage.
     const errors = run.abortedBy === 'timeout' ? [error] : [error, ...replaced];
     const isExempt = kind === 'deferred' || kind === 'storeUnavailable';
-    const tally = this.outages?.assess({ sequence: event.message.sequence, errors, isExempt }, event.failure?.tally);
+    const { sequence } = event.message;
+    const tally = this.outages?.assess({ sequence, deliveries, errors, isExempt }, event.failure?.tally);
     const decision = this.failurePolicy.decide({
       error,
       replaced,

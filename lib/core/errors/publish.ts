@@ -111,8 +111,6 @@ export class CancelFailedError extends StanError {
 export class PublishBufferFullError extends StanError {
   readonly code = 'STAN_PUBLISH_BUFFER_FULL';
   override readonly retryable = true;
-  /** True if the broker was acking, so the caller has published too much at once. @internal */
-  isBurst?: boolean;
 
   constructor(
     readonly pendingBytes: number,
@@ -125,6 +123,11 @@ export class PublishBufferFullError extends StanError {
       options,
     );
   }
+}
+
+/** Records that the caller has published too much at once. The field is hidden from JSON and from deep comparisons. */
+export function markAsBurst(error: PublishBufferFullError): void {
+  Object.defineProperty(error, 'isBurst', { value: true });
 }
 
 export type MessageKind = 'event' | 'request' | 'reply';

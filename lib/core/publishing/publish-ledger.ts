@@ -1,7 +1,7 @@
 import type { DriverEvent, PublishSchedule } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
 import { InvalidSubjectError } from '../errors/options.js';
-import { PublishBufferFullError } from '../errors/publish.js';
+import { markAsBurst, PublishBufferFullError } from '../errors/publish.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { subjectProblem } from '../options/subscription.js';
 import { queueMicrotask, systemClock } from '../util/clock.js';
@@ -193,7 +193,7 @@ export class PublishLedger {
     const { pendingBytes } = this;
     if (pendingBytes + getBufferedBytes(subject, data, headerText) > maxPendingPublishBytes) {
       const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
-      error.isBurst = this.isInBurst();
+      if (this.isInBurst()) markAsBurst(error);
       return error;
     }
     return undefined;

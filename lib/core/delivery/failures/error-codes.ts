@@ -112,7 +112,7 @@ export const errorCodes: Readonly<Record<string, LibraryCodes>> = {
   natsService: { read: ({ serviceCode }) => [serviceCode], outage: ['408', '429', '502', '503', '504'] },
   zod: { read: ({ name }) => [name], rejected: ['ZodError'] },
   'nestjs-stan': {
-    read: ({ code, isBurst }) => (isBurst === true ? [] : [code]),
+    read: ({ code }) => [code],
     outage: ['STAN_PUBLISH_BUFFER_FULL', 'STAN_PUBLISH_TIMEOUT', 'STAN_NOT_CONNECTED', 'STAN_STORE_READ_ONLY'],
     rejected: ['STAN_PAYLOAD_TOO_LARGE', 'STAN_INVALID_SUBJECT', 'STAN_INVALID_HEADERS'],
   },

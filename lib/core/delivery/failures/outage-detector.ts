@@ -46,13 +46,15 @@ export class OutageDetector {
   }
 
   /** Records a failed run, and returns the event's updated tally. */
-  assess({ sequence, errors, isExempt }: FailedRun, tally: FailureTally | undefined): FailureTally {
+  assess({ sequence, errors, isExempt, deliveries }: FailedRun, tally: FailureTally | undefined): FailureTally {
     const { successes, recoveries, failedSequences } = this;
     if (failedSequences.size < outageEvents) failedSequences.add(sequence);
     const previous = tally?.recoveries === recoveries ? tally : undefined;
     const hasOtherSucceeded = previous !== undefined && successes > previous.successes;
-    const isOutage = (error: unknown): boolean => isOutageError(error, this.options.isOutage);
-    const isWidespread = failedSequences.size >= outageEvents && !errors.some(isPublishBurst);
+    // A broker that has just gone silent makes any backlog look like a burst. The client knows better by the redelivery.
+    const isBurst = deliveries > 1 && errors.some(isPublishBurst);
+    const isOutage = (error: unknown): boolean => isOutageError(error, this.options.isOutage, isBurst);
+    const isWidespread = failedSequences.size >= outageEvents && !isBurst;
     this.wasLastFailureOutage = !hasOtherSucceeded && (isWidespread || errors.some(isOutage));
     const isOwn = !isExempt && !this.wasLastFailureOutage;
     return { successes, recoveries, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
@@ -91,6 +93,7 @@ export class OutageDetector {
 
 interface FailedRun {
   readonly sequence: number;
+  readonly deliveries: number;
   /** The error, and any that an exception filter or interceptor replaced. */
   readonly errors: readonly unknown[];
   /** True if the handler deferred the event, or never started because the event store is down. */

@@ -9,12 +9,14 @@ import type { ErrorCode, ErrorFields } from './error-codes.js';
  * Whether an error shows that a dependency is down. A known code anywhere in the `cause` chain decides, and an outage
  * code wins. Messages are checked only if there is no known code, since they may quote the payload. Never throws.
  * @param isOutage - the option of that name, which takes precedence
+ * @param isBurst - true if the run is known to have overflowed the publish buffer by itself
  */
-export function isOutageError(error: unknown, isOutage?: (error: unknown) => unknown): boolean {
+export function isOutageError(error: unknown, isOutage?: (error: unknown) => unknown, isBurst = false): boolean {
   const verdict = tryInspect(() => isOutage?.(error));
   if (typeof verdict === 'boolean') return verdict;
   // The result of an async function is ignored, but its rejection must not crash the process.
   ignoreRejection(verdict);
+  if (isBurst) return false;
   // Otherwise a job that always times out would be retried forever if no other event arrives.
   if (isError(error) && error instanceof HandlerTimeoutError) return false;
   const chain = getCauseChain(error);

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import { OutageDetector } from '../../../../lib/core/delivery/failures/outage-detector.js';
-import { isOutageError } from '../../../../lib/core/delivery/failures/outage-errors.js';
 import { InvalidSubjectError } from '../../../../lib/core/errors/options.js';
 import { NotConnectedError, SessionLostError, StanClosedError } from '../../../../lib/core/errors/connection.js';
 import {
@@ -393,16 +392,37 @@ describe('a full publish buffer', () => {
     return burst.at(-1).error;
   }
 
+  function isOutage(error: unknown, deliveries = 2, verdict?: boolean) {
+    const detector = new OutageDetector({ maxDeliveries: 1, ackWaitMs: 30_000, isOutage: () => verdict }, () => 0);
+    return detector.assess({ sequence: 1, errors: [error], isExempt: false, deliveries }, undefined).ownFailures === 0;
+  }
+
+  it('is an outage in the first delivery, since the broker may have just gone silent', async () => {
+    expect(isOutage(await overflow(await LedgerHarness.connected(options)), 1)).toBe(true);
+  });
+
+  it('is what the option isOutage says', async () => {
+    const error = await overflow(await LedgerHarness.connected(options));
+    expect([isOutage(error, 1, false), isOutage(error, 2, true)]).toEqual([false, true]);
+  });
+
+  it('rejects with the same fields as an error that a test constructs', async () => {
+    const error = await overflow(await LedgerHarness.connected(options));
+    expect(Object.keys(error)).toEqual(Object.keys(new PublishBufferFullError(1, 1)));
+  });
+
   it('is no outage if a burst has filled it, and advises chunks', async () => {
     const error = await overflow(await LedgerHarness.connected(options));
-    expect(isOutageError(error)).toBe(false);
+    expect(isOutage(error)).toBe(false);
     expect(error.message).toContain('chunks');
   });
 
   it('is no outage even if bursts fail many different events in a row', async () => {
     const errors = [new Error('not sent', { cause: await overflow(await LedgerHarness.connected(options)) })];
     const detector = new OutageDetector({ maxDeliveries: 10, ackWaitMs: 30_000 }, () => 0);
-    const tallies = [1, 2, 3, 4].map((sequence) => detector.assess({ sequence, errors, isExempt: false }, undefined));
+    const tallies = [1, 2, 3, 4].map((sequence) =>
+      detector.assess({ sequence, errors, isExempt: false, deliveries: 2 }, undefined),
+    );
     expect(tallies.map(({ ownFailures }) => ownFailures)).toEqual([1, 1, 1, 1]);
   });
 
@@ -410,11 +430,11 @@ describe('a full publish buffer', () => {
     const harness = await LedgerHarness.connected(options);
     await overflow(harness);
     harness.driver.openAttempts[0].ack();
-    expect(isOutageError(await overflow(harness))).toBe(true);
+    expect(isOutage(await overflow(harness))).toBe(true);
   });
 
   it('is an outage while the client is not connected', async () => {
-    expect(isOutageError(await overflow(new LedgerHarness(options)))).toBe(true);
+    expect(isOutage(await overflow(new LedgerHarness(options)))).toBe(true);
   });
 
   it.each([2_000, 5_000, 40_000])(
@@ -423,9 +443,9 @@ describe('a full publish buffer', () => {
       const harness = await LedgerHarness.connected(options);
       harness.publish('unacked');
       await harness.clock.advance(ms);
-      expect(isOutageError(await overflow(harness))).toBe(true);
+      expect(isOutage(await overflow(harness))).toBe(true);
       while (harness.ledger.pendingCount > 0) harness.driver.openAttempts[0].ack();
-      expect(isOutageError(await overflow(harness))).toBe(false);
+      expect(isOutage(await overflow(harness))).toBe(false);
     },
   );
 });
