@@ -63,6 +63,12 @@ export class FakeClock implements Clock {
     this.currentMs = untilMs;
   }
 
+  /** Lets time pass as a blocked event loop does: the due timers fire only afterwards. */
+  block(ms: number): void {
+    this.currentMs += ms;
+    this.advanceSync(0);
+  }
+
   private fire(timer: PendingTimer): void {
     this.currentMs = Math.max(this.currentMs, timer.dueMs);
     this.timers.delete(timer);

@@ -2,6 +2,7 @@ import { createHash, randomUUID } from 'node:crypto';
 
 import type { Driver, DriverMessage } from '../driver/driver.js';
 import type { Clock } from '../util/clock.js';
+import { PeriodicTask } from '../util/periodic-task.js';
 import { hasTypes, toFields } from './reply-fields.js';
 import type { Fields } from './reply-fields.js';
 
@@ -16,6 +17,8 @@ export class EventClaims {
   private readonly own = new Map<string, Period>();
   private readonly others = new Map<string, Claim>();
   private readonly publish: (data: Buffer) => void;
+  private readonly sweeps: PeriodicTask;
+  private lastSweepAtMs = -Infinity;
 
   /**
    * Create it once the driver is connected, and before the group's handlers subscribe.
@@ -26,6 +29,7 @@ export class EventClaims {
     driver: Pick<Driver, 'openDiscovery' | 'on'>,
     private readonly clock: Clock,
   ) {
+    this.sweeps = new PeriodicTask({ clock, intervalMs: sweepIntervalMs, run: () => this.sweep() });
     // Every STAN client may publish and subscribe below _INBOX, where its events and acks travel.
     const subject = `_INBOX.nestjs-stan.claims.${createHash('sha256').update(group).digest('hex').slice(0, 32)}`;
     this.publish = driver.openDiscovery(subject, (data) => this.receive(data));
@@ -53,6 +57,7 @@ export class EventClaims {
   releaseAll(): void {
     for (const key of this.own.keys()) this.send('released', { key });
     this.own.clear();
+    this.sweeps.stop();
   }
 
   /**
@@ -90,7 +95,7 @@ export class EventClaims {
   }
 
   private onClaim(key: string, { startsInMs, endsInMs, sentAt }: Fields): void {
-    this.removeExpired(this.others, keepExpiredMs);
+    this.sweeps.start();
     if (!hasTypes([], [startsInMs, endsInMs]) || this.others.size >= maxClaims) return;
     const nowMs = this.clock.nowMs();
     // A busy process reads a claim late. Release 0.6.0 does not send `sentAt`.
@@ -134,9 +139,15 @@ export class EventClaims {
     return fromMs <= this.clock.nowMs();
   }
 
-  private removeExpired(claims: Map<string, Period>, graceMs = 0): void {
-    const nowMs = this.clock.nowMs();
-    for (const [key, { untilMs }] of claims) if (untilMs + graceMs <= nowMs) claims.delete(key);
+  /** An expired claim survives one sweep, since a process that was busy runs its timers before it reads the redelivery. */
+  private sweep(): void {
+    this.removeExpired(this.others, this.lastSweepAtMs);
+    this.lastSweepAtMs = this.clock.nowMs();
+    if (this.others.size === 0) this.sweeps.stop();
+  }
+
+  private removeExpired(claims: Map<string, Period>, atMs = this.clock.nowMs()): void {
+    for (const [key, { untilMs }] of claims) if (untilMs <= atMs) claims.delete(key);
   }
 }
 
@@ -159,8 +170,7 @@ function toKey({ subject, sequence, timestampNs }: DriverMessage): string {
   return `${subject} ${sequence} ${timestampNs}`;
 }
 
-/** A busy process may read a redelivery after its claim has expired. */
-const keepExpiredMs = 60_000;
+const sweepIntervalMs = 500;
 
 /** Any client can publish claims, so their memory is bounded. */
 const maxClaims = 10_000;

@@ -148,7 +148,7 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     peer.link.isBusy = true;
     await clock.advance(15_000);
     await finishRun();
-    await clock.advance(10_000);
+    clock.block(10_000);
     const message = await peer.arrive(41, redelivery);
     peer.link.read();
     await clock.advance(1_000);
@@ -186,6 +186,15 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     await peer.arrive(41, redelivery);
     await clock.advance(2);
     expect(peer.runs).toHaveLength(1);
+  });
+
+  it('keeps its position in another member if it is redelivered long after its claim has expired', async () => {
+    const { clock, owner, peer } = await startBacklog(41);
+    owner.link.isUp = false;
+    await clock.advance(30_000);
+    await peer.arrive(41, redelivery);
+    await peer.arrive(42, redelivery);
+    expect(peer.runs).toMatchObject([{ sequence: 41 }]);
   });
 
   it('runs in the member that has skipped it if a shutdown interrupts its run', async () => {
