@@ -13,6 +13,9 @@ import { nsPerMs } from '../core/util/clock.js';
 import { retainShape } from '../core/util/kept-shapes.js';
 import { takesTransactionKey } from './metadata/handler-metadata.js';
 
+/** A symbol cannot clash with a member of a subclass. */
+const ackListener = Symbol('ackListener');
+
 /**
  * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.
  * @example
@@ -31,7 +34,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   private mergedHeaders: ReadonlyMap<string, string> | undefined = undefined;
   private readonly batchScope: BatchScope | undefined;
   /** @internal */
-  private readonly onAck: ((delivery: HandlerDelivery) => void) | undefined;
+  private readonly [ackListener]: ((delivery: HandlerDelivery) => void) | undefined;
   /** Set once this run has added to a batch, or if it is a rerun. @internal */
   batchRun: BatchRun | undefined = undefined;
   /** Whether the transport is waiting for the handler's promise. @internal */
@@ -56,7 +59,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   ) {
     super(transaction === undefined ? [delivery] : [delivery, transaction]);
     this.batchScope = batchScope;
-    this.onAck = onAck;
+    this[ackListener] = onAck;
   }
 
   /**
@@ -175,7 +178,7 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
    */
   ack(): void {
     this.args[0].ack();
-    this.onAck?.(this.args[0]);
+    this[ackListener]?.(this.args[0]);
   }
 
   /** Whether the event has been acked, by the handler or by the transport. */

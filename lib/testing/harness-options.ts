@@ -66,11 +66,11 @@ export interface StanTestHarnessOptions {
    */
   readonly server?: Partial<StanServerOptions>;
   /**
-   * `'stan'` starts a STAN broker. `'jetstream'` starts a JetStream broker, and the app keeps its `driver`. An object
-   * sets broker options, overriding the harness's defaults (a free port, a virtual clock).
+   * `'jetstream'` starts a JetStream broker, and the app keeps its `driver`. An object sets broker options, overriding
+   * the harness's defaults (a free port, a virtual clock). `start()` also accepts `'stan'`, for the default.
    * @defaultValue a STAN broker
    */
-  readonly broker?: 'stan' | 'jetstream' | StanBrokerOptions;
+  readonly broker?: 'jetstream' | StanBrokerOptions;
   /**
    * `false` switches off every `@StanCron` schedule, also in apps that are added later, so that `advance()` does not stop
    * at their due times. The jobs still handle `emit()`.

@@ -68,7 +68,9 @@ export class StanTestHarness {
    * Starts a broker on a free port, then the app, and resolves once the app is listening. If it rejects, everything is
    * closed.
    */
-  static async start(options: StanTestHarnessOptions): Promise<StanTestHarness> {
+  static async start(
+    options: Omit<StanTestHarnessOptions, 'broker'> & { readonly broker?: StanTestHarnessOptions['broker'] | 'stan' },
+  ): Promise<StanTestHarness> {
     const wanted =
       options.broker === 'jetstream' ? { jetstream: true } : options.broker === 'stan' ? {} : options.broker;
     assertObjectIfSet(wanted, 'StanTestHarness', 'broker');

@@ -8,6 +8,10 @@ import { checkLag, parseLagRules } from './lag-health.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
 import { createHealthCheckError, dropsDegraded, needsErrorIfDown } from './terminus.js';
 
+// Symbols cannot clash with the members of a subclass.
+const throwsIfDown = Symbol('throwsIfDown');
+const readConnectionHealth = Symbol('readConnectionHealth');
+
 /**
  * A health indicator for @nestjs/terminus: `up` only while each session is open, its transport is connected and every
  * subscription is active; otherwise `down`. It opens no connection itself, but a check makes a client connect that was
@@ -32,7 +36,7 @@ export class StanHealthIndicator {
   /** The connections to other clusters, by their name in the result. */
   private readonly others = new Map<string, { readonly source: StanHealthSource; status?: StanStatus }>();
   private hasOldTerminus: boolean | undefined;
-  private readonly throwsIfDown = needsErrorIfDown();
+  private readonly [throwsIfDown] = needsErrorIfDown();
 
   /** @param sources - the connections to monitor, by their name in the result */
   constructor(sources: Readonly<Record<string, StanHealthSource>>, options: StanHealthOptions = {}) {
@@ -68,12 +72,12 @@ export class StanHealthIndicator {
   isHealthy<Key extends string = 'stan'>(
     key: Key = 'stan' as Key,
   ): Record<Key, { status: 'up' | 'down'; [connection: string]: string }> {
-    const results = this.readConnectionHealth(key);
-    if (this.throwsIfDown && results[key].status === 'down') throw createHealthCheckError(results);
+    const results = this[readConnectionHealth](key);
+    if (this[throwsIfDown] && results[key].status === 'down') throw createHealthCheckError(results);
     return results;
   }
 
-  private readConnectionHealth<Key extends string>(
+  private [readConnectionHealth]<Key extends string>(
     key: Key,
   ): Record<Key, { status: 'up' | 'down'; [connection: string]: string }> {
     for (const source of this.idle) source.onApplicationBootstrap?.();
@@ -95,8 +99,9 @@ export class StanHealthIndicator {
   async check<Key extends string = 'stan', Status extends StanHealthStatus = StanHealthStatus>(
     key: Key = 'stan' as Key,
   ): Promise<Record<Key, StanHealthResult<Status>>> {
-    const { status, ...connections } = (this.throwsIfDown ? this.readConnectionHealth('stan') : this.isHealthy('stan'))
-      .stan;
+    const { status, ...connections } = (
+      this[throwsIfDown] ? this[readConnectionHealth]('stan') : this.isHealthy('stan')
+    ).stan;
     const { status: lagStatus, ...lagDetails } =
       this.lag === undefined ? noLag : await checkLag(this.lag, this.lag.subscriptions ?? this.subscribed());
     const others = [...this.others].filter(([, { source, status }]) => status !== 'closed' && needsConnection(source));
@@ -126,7 +131,7 @@ export class StanHealthIndicator {
       status: status === 'down' && !isOutageTolerated ? 'down' : live,
     };
     const results = { [key]: result } as unknown as Record<Key, StanHealthResult<Status>>;
-    if (this.throwsIfDown && result.status === 'down') throw createHealthCheckError(results);
+    if (this[throwsIfDown] && result.status === 'down') throw createHealthCheckError(results);
     if (result.status !== 'degraded' || !(this.hasOldTerminus ??= dropsDegraded())) return results;
     // Terminus reads the entries. A controller that returns the result itself sends it without the copy.
     const withCopy = { ...results, [`${key}Degraded`]: { ...result, status: 'up' } };
