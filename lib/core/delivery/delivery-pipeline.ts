@@ -219,6 +219,11 @@ export class DeliveryPipeline {
     this.extendable?.release(messages);
   }
 
+  /** Only the order of a lane justifies a surplus that cannot be shared. */
+  get acceptsSurplus(): boolean {
+    return this.setup.options.lane !== undefined || this.extendable?.mayShareSurplus === true;
+  }
+
   /** See `ExtendableAckWait`. */
   shareSurplus(): void {
     this.extendable?.shareSurplus();

@@ -1,7 +1,7 @@
 // @module-tag slow
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
-import { contract, emitAll, listenerFor } from '../../support/contract.js';
+import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
@@ -40,6 +40,29 @@ contract(
         mayEnd.open();
       },
     );
+
+    it('a worker with lanes shares its surplus although its own pull request is still open', async () => {
+      const subject = fresh('video');
+      const received: number[] = [];
+      const neverAcks = listenerFor(subject, { ...job, ackMode: 'manual' }, (id: number) => void received.push(id));
+      const stopped = await t.app({ controllers: [neverAcks], server: { drainTimeoutMs: 100 } });
+      await emitAll(await t.client(), subject, upTo(12));
+      await eventually(() => expect(received).toHaveLength(12));
+      await stopped.close();
+
+      const running = new Set<number>();
+      const mayEnd = latch();
+      const worker = listenerFor(subject, { ...job, concurrency: 3, lane: String }, async (id: number) => {
+        running.add(id);
+        await mayEnd.promise;
+      });
+      for (const count of [3, 6]) {
+        await t.app({ controllers: [worker] });
+        // The pull request expires after 30 s.
+        await eventually(() => expect(running.size).toBe(count), { timeoutMs: 20_000 });
+      }
+      mayEnd.open();
+    });
 
     it('an instance does not retry a job that another one has taken over while it was disconnected', async () => {
       const subject = fresh('video');

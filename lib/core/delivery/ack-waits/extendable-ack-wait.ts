@@ -130,12 +130,15 @@ export class ExtendableAckWait extends AckWaitPolicy {
     void this.extensions.runNow();
   }
 
+  /** After a restart a release counts as a delivery. If deliveries are limited, an event's first failure could be its last. */
+  get mayShareSurplus(): boolean {
+    const { maxDeliveries = Infinity, sparesOutages } = this.setup.options;
+    return maxDeliveries === Infinity || sparesOutages === true || this.setup.retryRecords !== undefined;
+  }
+
   /** Offers the queued events to the other instances, until the queue is empty. */
   shareSurplus(): void {
-    const { maxDeliveries = Infinity, sparesOutages } = this.setup.options;
-    const countsFailures = sparesOutages === true || this.setup.retryRecords !== undefined;
-    // Otherwise a release counts as a delivery after a restart, so an event's first failure could be its last.
-    if (maxDeliveries === Infinity || countsFailures) this.surplusChecks.start();
+    if (this.mayShareSurplus) this.surplusChecks.start();
   }
 
   close(): void {

@@ -88,6 +88,8 @@ export class PullRequests {
   private cancelPause: (() => void) | undefined;
   private policy: PullPolicy = { maxBatch: Infinity };
   private lastPullAtMs = 0;
+  /** The pull requests that were sent since none was open. */
+  private pullCount = 0;
 
   constructor(
     private readonly request: Pick<
@@ -133,6 +135,11 @@ export class PullRequests {
   /** How many requested events have not arrived. */
   get outstandingCount(): number {
     return this.credit.outstandingCount;
+  }
+
+  /** An upper bound, since a delivery does not say which request it serves. */
+  get maxOpenPulls(): number {
+    return Math.min(this.pullCount, this.credit.outstandingCount);
   }
 
   /** Starts pulling from a consumer. */
@@ -347,6 +354,7 @@ export class PullRequests {
       this.host.connection()?.publish(subject, JSON.stringify(request), { reply: this.inboxName });
       this.lastPullAtMs = this.host.clock.nowMs();
       if (!this.credit.isRequesting) this.lastActivityAtMs = this.lastPullAtMs;
+      this.pullCount = this.credit.isRequesting ? this.pullCount + 1 : 1;
       this.credit.requested(batch);
       this.lastBatch = batch;
       this.heartbeatCount = 0;

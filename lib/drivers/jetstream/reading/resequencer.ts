@@ -22,7 +22,10 @@ export class Resequencer {
   private cancelTimer: (() => void) | undefined;
 
   constructor(
-    private readonly request: Pick<DriverSubscriptionRequest, 'maxInFlight' | 'ackWaitMs' | 'onSurplus'>,
+    private readonly request: Pick<
+      DriverSubscriptionRequest,
+      'maxInFlight' | 'ackWaitMs' | 'acceptsSurplus' | 'onSurplus'
+    >,
     private readonly requests: Pick<PullRequests, 'isRequesting' | 'pullExtra'>,
     private readonly clock: Clock,
     private readonly deliver: (message: DriverMessage) => void,
@@ -52,7 +55,7 @@ export class Resequencer {
     if (!isNew) this.missingCount -= 1;
     const batch = Math.min(held.length, this.missingCount, this.request.maxInFlight - held.length);
     if (isNew || batch <= 0) this.flush();
-    else if (!this.requests.isRequesting()) {
+    else if (this.request.acceptsSurplus === true && !this.requests.isRequesting()) {
       this.requests.pullExtra(batch);
       this.flushLater();
     } else if (held.length === 1) this.flushLater();

@@ -5,9 +5,9 @@ import { FakeClock, settled } from '../../../../support/fake-clock.js';
 import { makeMessage } from '../../../../support/pipeline-harness.js';
 
 /** The first `pending` events are pending, and one event has been requested. */
-function createResequencer({ pending = 3, maxInFlight = 64, clock = new FakeClock() } = {}) {
+function createResequencer({ pending = 3, maxInFlight = 64, acceptsSurplus = true, clock = new FakeClock() } = {}) {
   const delivered: number[] = [];
-  const request = { maxInFlight, ackWaitMs: 30_000 };
+  const request = { maxInFlight, ackWaitMs: 30_000, acceptsSurplus };
   const batches: number[] = [];
   let outstanding = 1;
   const requests = {
@@ -46,6 +46,15 @@ it('doubles the held events with each round trip, and waits for each batch', asy
   }
   expect(batches).toEqual([1, 2, 4, 2]);
   expect(delivered).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+});
+
+it('requests nothing itself, and waits only once, if the handler accepts no surplus', async () => {
+  const { clock, delivered, batches, send } = createResequencer({ pending: 10, acceptsSurplus: false });
+  for (const sequence of [10, 9]) {
+    send(sequence);
+    await clock.advance(400);
+  }
+  expect([batches, delivered]).toEqual([[], [9, 10]]);
 });
 
 it('requests no more than maxInFlight allows', () => {
