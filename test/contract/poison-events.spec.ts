@@ -1,3 +1,4 @@
+// @module-tag weekly/real
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag weekly/embedded
 import { Logger } from '@nestjs/common';
 import type { ClientStan, PublishReceipt } from 'nestjs-stan';
 import { PayloadTooLargeError, PublishBufferFullError, StanError, uniqueClientId } from 'nestjs-stan';

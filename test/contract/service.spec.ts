@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag weekly/real
 import { Controller, Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { MessagePattern, Payload, Transport } from '@nestjs/microservices';

@@ -1,5 +1,6 @@
 // @module-tag slow
 // @module-tag weekly/real
+// @module-tag weekly/jetstream
 import { once } from 'node:events';
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler, ExecutionContext } from '@nestjs/common';

@@ -1,4 +1,4 @@
-// @module-tag weekly/real
+// @module-tag weekly
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';

@@ -48,25 +48,28 @@ describe('PostgresEventStore', () => {
   survivesKilledMembers({ keys: isGate ? 20 : 60, versions: 20 }, () => effectsInPostgres(postgres));
 });
 
-describeWithMongo('MongoEventStore', () => {
-  const mongo = useMongo();
-  const load = { keys: isGate ? 10 : 25, versions: 20 };
-  survivesKilledMembers(load, () => effectsInMongo(mongo));
+if (!isGate)
+  describeWithMongo('MongoEventStore', () => {
+    const mongo = useMongo();
+    const load = { keys: 25, versions: 20 };
+    survivesKilledMembers(load, () => effectsInMongo(mongo));
 
-  contract(
-    'a service whose mongod is killed',
-    (t) => {
-      for (const seed of seeds) {
-        it(`applies each event exactly once and in order (seed ${seed})`, timeouts, async ({ annotate }) => {
-          const outcome = await run(t, seed, await effectsInMongo(mongo), load, { kill: () => mongo.server.restart() });
-          await annotate(figures(load, outcome));
-          expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
-        });
-      }
-    },
-    onServers,
-  );
-});
+    contract(
+      'a service whose mongod is killed',
+      (t) => {
+        for (const seed of seeds) {
+          it(`applies each event exactly once and in order (seed ${seed})`, timeouts, async ({ annotate }) => {
+            const outcome = await run(t, seed, await effectsInMongo(mongo), load, {
+              kill: () => mongo.server.restart(),
+            });
+            await annotate(figures(load, outcome));
+            expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
+          });
+        }
+      },
+      onServers,
+    );
+  });
 
 function survivesKilledMembers(load: Load, makeEffects: () => Effects | Promise<Effects>): void {
   contract(

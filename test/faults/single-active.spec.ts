@@ -10,7 +10,7 @@ import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { startJetStreamCluster } from '../support/jetstream-topologies.js';
 import { natsServerMinor } from '../support/real-server.js';
-import { getSeeds } from '../support/scope.js';
+import { getSeeds, isGate } from '../support/scope.js';
 import type { ServiceProcess } from '../support/service-process.js';
 import { startServiceProcess } from '../support/service-process.js';
 import { startStanClient } from '../support/stan-app.js';
@@ -60,10 +60,9 @@ contract(
       return { url, subject, driver: jetstream({ stream: { replicas: 3 } }), killServer };
     };
 
-    describe.each([
-      ['one server', oneServer],
-      ['a cluster', cluster],
-    ])('on %s of nats-server 2.11 or later', (_, start) => {
+    const targets = { 'one server': oneServer, ...(!isGate && { 'a cluster': cluster }) };
+
+    describe.each(Object.entries(targets))('on %s of nats-server 2.11 or later', (_, start) => {
       for (const seed of getSeeds()) {
         it.skipIf(natsServerMinor() < 11)(
           `keeps the order of each lane while readers are killed, stopped and replaced, and servers killed (seed ${seed})`,

@@ -6,6 +6,7 @@ import { isGate } from './scope.js';
 export const tags = [
   { name: 'slow', description: 'Not in `npm test`.' },
   { name: 'weekly', description: 'Neither in `npm test` nor in the gate.' },
+  { name: 'weekly/embedded', description: 'Not in the gate on the embedded STAN broker.' },
   { name: 'weekly/real', description: 'Not in the gate on nats-streaming-server.' },
   { name: 'weekly/jetstream', description: 'Not in the gate on nats-server.' },
   { name: 'gate/embedded', description: 'In the gate on the embedded STAN broker, although its project is weekly.' },

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag weekly/real
 import { Controller } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import { NonRetriableException, StanCron } from 'nestjs-stan';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag weekly/real
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { defineEvents, StanModule } from 'nestjs-stan';

@@ -1,5 +1,6 @@
 // @module-tag slow
 // @module-tag weekly/real
+// @module-tag weekly/jetstream
 import { durableQueue, outboxEnvelope } from 'nestjs-stan';
 import { fromPg } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';

@@ -1,3 +1,4 @@
+// @module-tag weekly
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Controller } from '@nestjs/common';
@@ -16,7 +17,6 @@ import { startDashboardCommand } from '../../support/dashboard.js';
 import { assertAccessible, useBrowser } from '../../support/dashboard-page.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { runCommand } from '../../support/run-command.js';
-import { isGate } from '../../support/scope.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { eventually, quietFor } from '../../support/wait.js';
 
@@ -27,7 +27,7 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
   const postgres = usePostgres();
   const open = useBrowser();
 
-  for (const row of brokers.filter(({ name }) => (isGate ? name === 'jetstream' : !name.startsWith('embedded')))) {
+  for (const row of brokers.filter(({ name }) => !name.startsWith('embedded'))) {
     const title = row.missing === undefined ? row.title : `${row.title} (skipped: ${row.missing})`;
     describe.skipIf(row.missing)(title, () => {
       let broker: TestBroker;

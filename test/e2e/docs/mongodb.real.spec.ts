@@ -1,3 +1,4 @@
+// @module-tag weekly
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { getModelToken } from '@nestjs/mongoose';

@@ -1,4 +1,4 @@
-// @module-tag slow
+// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import { brokers } from '../../support/brokers.js';
 import { eventually } from '../../support/wait.js';

@@ -1,7 +1,7 @@
+// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import type { InstanceView } from '../../../sample-app/playground/shop/service-instance.js';
 import { brokers } from '../../support/brokers.js';
-import { isGate } from '../../support/scope.js';
 import { eventually } from '../../support/wait.js';
 import { countingSuite } from './counting.suite.js';
 import { usePostgres } from './database.js';
@@ -21,7 +21,7 @@ describe.skipIf(missing)(`early and duplicate events | ${row.title}${skipped}`, 
 
 describe.for([
   { args: [], broker: 'nats-server with JetStream', skip: skipped },
-  ...(isGate ? [] : [{ args: ['--embedded'], broker: 'embedded JetStream', skip: '' }]),
+  { args: ['--embedded'], broker: 'embedded JetStream', skip: '' },
 ])('NATS_DRIVER=jetstream npm start on $broker', ({ args, broker, skip }) => {
   it.skipIf(skip)(`sells a ticket, resumes after a kill -9 of an instance, and stops on Ctrl-C${skip}`, async () => {
     const shop = await startShopProcess(args, { NATS_DRIVER: 'jetstream' });

@@ -13,16 +13,11 @@ import { startMongo } from './dependencies.js';
 const gateSelection = [
   'consumer, stan, accepts and closes',
   'consumer, jetstream, silent',
-  'publisher, stan, silent',
   'publisher, jetstream, down at the start',
   'inbox, postgres, read-only',
-  'inbox, postgres, slow',
   'inbox, mongodb, silent',
   'relay, postgres, silent',
-  'relay, postgres, pool exhausted',
-  'relay, mongodb, accepts and closes',
   'batch, postgres, pool exhausted',
-  'batch, mongodb, down at the start',
 ];
 
 /** Three ack waits are 90 s. */

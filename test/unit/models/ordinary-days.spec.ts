@@ -47,10 +47,11 @@ import { Coverage } from './ordinary-day/coverage.js';
 import { simulateDay } from './ordinary-day/day.js';
 import { ackWaitMs } from './ordinary-day/plan.js';
 import type { Rule } from './ordinary-day/records.js';
+import { isGate } from '../../support/scope.js';
 
-const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? '1-50').split('-').map(Number);
+const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? (isGate ? '1-20' : '1-50')).split('-').map(Number);
 
-/** The minimum share of checked events with the default seeds, in percent. */
+/** The minimum share of checked events with all 50 default seeds, in percent. The gate runs too few to check it. */
 const minShares = {
   JetStream: {
     order: 95,
@@ -111,7 +112,7 @@ it.each(['JetStream', 'STAN'] as const)(
     }
     process.stdout.write(`Checked events on ${broker}: ${total.toString()}\n`);
     expect(failures.length, `\n${failures.join('\n')}\n`).toBe(0);
-    if (process.env['DAY_SEEDS'] !== undefined) return;
+    if (isGate || process.env['DAY_SEEDS'] !== undefined) return;
     for (const [rule, percent] of Object.entries(minShares[broker]))
       expect.soft(total.getPercent(rule as Rule), `checked share of "${rule}"`).toBeGreaterThanOrEqual(percent);
   },

@@ -17,6 +17,7 @@ function release(gate: string) {
     'compose.yml': `image: ${['nestjs-stan-sample', '1.0.0'].join(':')}`,
     'scripts/release.mjs': readFileSync(new URL('../../../scripts/release.mjs', import.meta.url)),
     'scripts/release-grid.mjs': '',
+    'scripts/test-released.mjs': '',
     'scripts/api-check.mjs': '',
     '.ci/run': gate,
   };

@@ -1,9 +1,10 @@
-import { queryObjects } from 'node:v8';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
 
 import { DeliveryCredit } from '../../../../../lib/drivers/jetstream/reading/delivery-credit.js';
 import type { JetStreamMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
-import { FakeClock } from '../../../../support/fake-clock.js';
+import { FakeClock, settled } from '../../../../support/fake-clock.js';
 
 it('a busy member keeps one pull request open for its expired events, not one for each', async () => {
   const clock = new FakeClock();
@@ -30,7 +31,7 @@ it('a busy member keeps one pull request open for its expired events, not one fo
   expect(batches).toEqual([1, 9]);
 });
 
-it('keeps no more settled messages in memory than open ones', () => {
+it('keeps no more settled messages in memory than open ones', async () => {
   class Message {
     arrivedAtMs = 0;
     isOpen = true;
@@ -39,10 +40,15 @@ it('keeps no more settled messages in memory than open ones', () => {
   const credit = new DeliveryCredit({ maxInFlight: 64 }, 1_000, new FakeClock(), () => undefined);
   const settleAllButOne = () => {
     for (let count = 0; count < 50; count += 1) credit.arrived(new Message() as JetStreamMessage);
-    for (const message of credit.listUnacked().slice(1)) credit.settled(message);
+    const messages = credit.listUnacked();
+    for (const message of messages.slice(1)) credit.settled(message);
+    return messages.map((message) => new WeakRef(message));
   };
-  settleAllButOne();
+  const references = settleAllButOne();
+  await settled();
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc')();
 
-  expect(queryObjects(Message, { format: 'count' })).toBeLessThanOrEqual(2);
+  expect(references.filter((reference) => reference.deref() !== undefined).length).toBeLessThanOrEqual(2);
   expect(credit.listUnacked()).toHaveLength(1);
 });
