@@ -6,7 +6,7 @@ import pkg from '../package.json' with { type: 'json' };
 import { listVersions, testWithDependencies } from './test-with-dependencies.mjs';
 
 const { values, positionals } = parseArgs({ options: { all: { type: 'boolean' } }, allowPositionals: true });
-const ranges = positionals.length > 0 ? positionals : ['10.0.0', '10', '11.0.0', '11', '12'];
+const ranges = positionals.length > 0 ? positionals : ['9', '10.0.0', '10', '11.0.0', '11', '12'];
 const names = ['common', 'core', 'microservices', 'platform-express'];
 if (values.all) names.push('platform-fastify', 'testing');
 const packages = names.map((name) => `@nestjs/${name}`);

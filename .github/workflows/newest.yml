@@ -59,7 +59,7 @@ jobs:
       - run: >-
           npx vitest run --project unit --project contract --project stores --project contract-real --project differential
           --project contract-jetstream
-  # The contract tests on Nest 10, and each optional peer at both ends of its range.
+  # The contract tests on Nest 9 and 10, and each optional peer at both ends of its range.
   peer-versions:
     runs-on: ubuntu-latest
     timeout-minutes: 90
@@ -67,6 +67,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          - { node: 20, script: test-nest-versions.mjs --all 9.4.3 }
           - { node: 20, script: test-nest-versions.mjs --all 10.0.0 }
           - { node: 20, script: test-nest-versions.mjs --all 10 }
           - { node: 20, script: test-peer-versions.mjs oldest }

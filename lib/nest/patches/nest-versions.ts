@@ -17,7 +17,7 @@ import { patchMethod } from './patch-method.js';
 export function createUnsupportedNestError(dependency: string, member: string, got: unknown): Error {
   const version = installedVersion(dependency);
   return new IncompatibleDependencyError(
-    { dependency, version, testedVersion: '10, 11 or 12', member, expected: 'a function' },
+    { dependency, version, testedVersion: '9.4.3, 10, 11 or 12', member, expected: 'a function' },
     { got },
   );
 }
@@ -121,6 +121,7 @@ export function provideLateShutdown(): Provider[] {
   return [{ provide, inject: [{ token: ModulesContainer, optional: true }], useFactory }];
 }
 
+/** Also true on Nest 9, which needs the same code. */
 export function isNest10(): boolean {
   return !('status' in Server.prototype);
 }

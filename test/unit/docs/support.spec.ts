@@ -15,9 +15,10 @@ describe('the table of supported versions', () => {
     .map(readDependencies);
 
   it.for(['@nestjs/common', '@nestjs/core', '@nestjs/microservices'])(
-    'matches the peer range of %s and the test apps',
+    'matches the peer range of %s, the test apps and the weekly run',
     (name) => {
-      const tested = consumers.flatMap((dependencies) => dependencies[name] ?? []);
+      const weekly = read('.github/workflows/newest.yml').match(/(?<=test-nest-versions\.mjs --all )[\d.]+/g) ?? [];
+      const tested = [...weekly, ...consumers.flatMap((dependencies) => dependencies[name] ?? [])];
       expect(readRow('Nest')).toEqual([
         shorten(peerDependencies[name].split('||'), 1).join(', '),
         shorten(tested, 1).join(', '),

@@ -14,7 +14,7 @@ describe("Nest's last exception filter", () => {
     const attempt = (): void => patchBaseExceptionFilter({});
     expect(attempt).toThrow(IncompatibleDependencyError);
     expect(attempt).toThrow(
-      /^@nestjs\/microservices \d+\.\d+\.\d+: BaseRpcExceptionFilter\.prototype\.catch must be a function, got undefined; install @nestjs\/microservices 10, 11 or 12/,
+      /^@nestjs\/microservices \d+\.\d+\.\d+: BaseRpcExceptionFilter\.prototype\.catch must be a function, got undefined; install @nestjs\/microservices 9\.4\.3, 10, 11 or 12/,
     );
   });
 
