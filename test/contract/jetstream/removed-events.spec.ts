@@ -2,15 +2,19 @@
 import { expect, it } from 'vitest';
 import { contract, upTo } from '../../support/contract.js';
 import { createOperatorStream } from '../../support/operator-stream.js';
+import { natsServerMinor } from '../../support/real-server.js';
 
 contract(
   'a start after events were removed from the stream',
   (t) => {
-    /** A stream of one subject, whose service has run once. */
+    /** A stream of one subject, whose service has handled one event. nats-server 2.10 may hide removals before that. */
     async function createStoppedService(config: object) {
       const shop = await createOperatorStream(t, config);
       await shop.manager.streams.update(shop.stream, { subjects: [shop.subject] });
-      await (await shop.serve()).close();
+      const app = await shop.serve();
+      await shop.publish(-1);
+      await t.eventually(() => shop.seen.length === 1);
+      await app.close();
       return shop;
     }
 
@@ -20,15 +24,17 @@ contract(
       await manager.streams.update(stream, { max_msgs: 1_000 });
 
       const app = await serve();
-      await t.eventually(() => seen.length === 20);
-      expect(app.warnings()).toEqual([expect.stringContaining(`up to 40 events of ${subject} (sequences 1-40)`)]);
+      await t.eventually(() => seen.length === 21);
+      expect(app.warnings()).toEqual([expect.stringContaining(`up to 40 events of ${subject} (sequences 2-41)`)]);
       expect(app.server.problems()).toEqual([]);
       await app.close();
       expect((await serve()).warnings()).toEqual([]);
     });
 
-    it('logs their number and stays healthy if they have expired by their TTL', async () => {
+    it('logs their number and stays healthy if they have expired by their TTL', async ({ skip }) => {
+      skip(natsServerMinor() < 11, 'TTLs need nats-server 2.11');
       const { manager, stream, subject, client, serve } = await createStoppedService({ allow_msg_ttl: true });
+      await manager.streams.purge(stream);
       for (const id of upTo(3)) await client.emitAsync(subject, id, { ttlMs: 1_000 });
       await t.eventually(async () => (await manager.streams.info(stream)).state.messages === 0);
 
@@ -38,7 +44,8 @@ contract(
     });
 
     it('logs their number if a backlog has aged out of a stream that allows TTLs', async () => {
-      const { manager, stream, publish, serve } = await createStoppedService({ allow_msg_ttl: true, max_age: 1e9 });
+      const { manager, stream, publish, serve } = await createStoppedService({ allow_msg_ttl: true });
+      await manager.streams.update(stream, { max_age: 1e9 });
       await publish(...upTo(5));
       await t.eventually(async () => (await manager.streams.info(stream)).state.messages === 0);
       await manager.streams.update(stream, { max_age: 3_600e9 });
