@@ -45,7 +45,7 @@ contract(
 
     it('logs their number if a backlog has aged out of a stream that allows TTLs', async () => {
       const { manager, stream, publish, serve } = await createStoppedService({ allow_msg_ttl: true });
-      await manager.streams.update(stream, { max_age: 1e9 });
+      await manager.streams.update(stream, { max_age: 1e9, duplicate_window: 1e9 });
       await publish(...upTo(5));
       await t.eventually(async () => (await manager.streams.info(stream)).state.messages === 0);
       await manager.streams.update(stream, { max_age: 3_600e9 });
