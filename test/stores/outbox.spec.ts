@@ -83,9 +83,14 @@ describe('the outbox on Postgres', () => {
     expect(await read(outbox)).toEqual([]);
   });
 
-  it.each(['remove', 'refuse'])(
-    '%s() looks up each event by its position in a backlog that has no statistics',
-    async (method) => {
+  it.each([
+    ['remove', 15],
+    ['refuse', 15],
+    ['remove', 17],
+    ['refuse', 17],
+  ])(
+    '%s() with the statement for Postgres %i looks up each event by its position in a backlog that has no statistics',
+    async (method, version) => {
       const schema = postgres.schema();
       const outbox = await open(createStore({ schema }));
       await postgres.pool.query(`
@@ -97,14 +102,14 @@ describe('the outbox on Postgres', () => {
       let plan = '';
       const query = async (tx: pg.PoolClient, text: string, values: readonly unknown[]) => {
         if (/^(DELETE|UPDATE)/.test(text)) plan = JSON.stringify(await sql.query(tx, `EXPLAIN ${text}`, values));
-        return sql.query(tx, text, values);
+        return sql.query(tx, text.replace("current_setting('server_version_num')", `'${version}0000'`), values);
       };
       const explained = await open(new PostgresEventStore({ ...sql, query }, { schema }));
       const refusals = refs.map((ref) => ({ ref, error: 'full', retryAtMs: 1 }));
       await explained.round((round) => (method === 'remove' ? round.remove(refs) : round.refuse(refusals)));
       expect(plan.match(/\w+ Scan (using \w+ )?on outbox/g)).toEqual([
         'Index Scan using outbox_ready on outbox',
-        'Tid Scan on outbox',
+        ...(version < 17 ? ['Tid Scan on outbox'] : []),
       ]);
       expect(plan).toMatch(/Index Cond: [^}]*position/);
       expect(await read(outbox)).toHaveLength(1_990);

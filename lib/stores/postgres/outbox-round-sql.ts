@@ -60,10 +60,12 @@ export class OutboxRoundSql {
   }
 
   /**
-   * A condition for the ready events with these refs, which takes one index lookup for each. With `position = ANY`, Postgres
-   * before 17 scans the whole backlog if the statistics predate it. `IS TRUE` keeps the last line from choosing that scan.
+   * A condition for the ready events with these refs. `position = ANY` is faster, but Postgres before 17 then scans the whole
+   * backlog if the statistics predate it. There each event is looked up, and `IS TRUE` keeps the last line from that scan.
    */
-  isReadyAndIn(refs: string, positions: string): string {
+  isReadyAndIn(refs: string, positions: string, serverVersion: number): string {
+    if (serverVersion >= 170_000)
+      return `service = ${this.service} AND due_at IS NULL AND position = ANY (${positions}) AND (${hasRefIn(refs)}) IS TRUE`;
     return `ctid = ANY (ARRAY(
               SELECT unnest(ARRAY(SELECT ctid FROM ${this.ready} AND position = wanted))
                 FROM unnest(${positions}) AS wanted))

@@ -22,6 +22,7 @@ export class PostgresOutboxRound implements OutboxRound {
     private readonly query: Query,
     schema: string,
     private readonly service: string,
+    private readonly serverVersion: number,
   ) {
     this.sql = new OutboxRoundSql(schema, '$1');
   }
@@ -43,7 +44,7 @@ export class PostgresOutboxRound implements OutboxRound {
   }
 
   async remove(refs: readonly string[]): Promise<void> {
-    const isAcked = this.sql.isReadyAndIn(arrayParameter(2, 'text'), arrayParameter(3, 'bigint'));
+    const isAcked = this.sql.isReadyAndIn(arrayParameter(2, 'text'), arrayParameter(3, 'bigint'), this.serverVersion);
     await this.query(`DELETE FROM ${this.sql.events} WHERE ${isAcked}`, [
       this.service,
       toArrayLiteral(refs),
@@ -58,7 +59,7 @@ export class PostgresOutboxRound implements OutboxRound {
     await this.query(
       `UPDATE ${this.sql.events} SET refusals = refusals + 1,
               error = (${arrayParameter(3, 'text')})[${index}], due_at = (${arrayParameter(4, 'bigint')})[${index}]
-        WHERE ${this.sql.isReadyAndIn(arrayParameter(2, 'text'), arrayParameter(5, 'bigint'))}`,
+        WHERE ${this.sql.isReadyAndIn(arrayParameter(2, 'text'), arrayParameter(5, 'bigint'), this.serverVersion)}`,
       [this.service, column('ref'), column('error'), column('retryAtMs'), toPositions(refusals.map(({ ref }) => ref))],
     );
   }
