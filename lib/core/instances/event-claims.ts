@@ -17,19 +17,26 @@ export class EventClaims {
   private readonly own = new Map<string, Period>();
   private readonly others = new Map<string, Claim>();
   private readonly publish: (data: Buffer) => void;
-  private readonly sweeps: PeriodicTask;
-  private lastSweepAtMs = -Infinity;
+  private lastSweepAtMs: number;
+  /**
+   * Messages that arrived before this time have been read. It is the last sweep but one, since a process that was busy
+   * runs its timers before it reads its sockets.
+   */
+  private readUpToMs: number;
 
   /**
    * Create it once the driver is connected, and before the group's handlers subscribe.
    * @param group - identifies the queue group, including its durable name
+   * @param closed - aborted when the session closes
    */
   constructor(
     group: string,
     driver: Pick<Driver, 'openDiscovery' | 'on'>,
     private readonly clock: Clock,
+    closed: AbortSignal,
   ) {
-    this.sweeps = new PeriodicTask({ clock, intervalMs: sweepIntervalMs, run: () => this.sweep() });
+    this.readUpToMs = this.lastSweepAtMs = clock.nowMs();
+    new PeriodicTask({ clock, intervalMs: sweepIntervalMs, signal: closed, run: () => this.sweep() }).start();
     // Every STAN client may publish and subscribe below _INBOX, where its events and acks travel.
     const subject = `_INBOX.nestjs-stan.claims.${createHash('sha256').update(group).digest('hex').slice(0, 32)}`;
     this.publish = driver.openDiscovery(subject, (data) => this.receive(data));
@@ -57,7 +64,6 @@ export class EventClaims {
   releaseAll(): void {
     for (const key of this.own.keys()) this.send('released', { key });
     this.own.clear();
-    this.sweeps.stop();
   }
 
   /**
@@ -95,12 +101,13 @@ export class EventClaims {
   }
 
   private onClaim(key: string, { startsInMs, endsInMs, sentAt }: Fields): void {
-    this.sweeps.start();
     if (!hasTypes([], [startsInMs, endsInMs]) || this.others.size >= maxClaims) return;
     const nowMs = this.clock.nowMs();
     // A busy process reads a claim late. Release 0.6.0 does not send `sentAt`.
     const ageMs = typeof sentAt === 'number' ? Math.max(0, this.clock.epochMs() - sentAt) : 0;
-    const period = { fromMs: nowMs - ageMs + (startsInMs as number), untilMs: nowMs + (endsInMs as number) };
+    // Any further age may be clock skew, which would delay the takeover after a crash.
+    const arrivedAtMs = Math.max(nowMs - ageMs, this.readUpToMs);
+    const period = { fromMs: arrivedAtMs + (startsInMs as number), untilMs: nowMs + (endsInMs as number) };
     this.others.set(key, { ...this.others.get(key), ...period });
   }
 
@@ -139,11 +146,10 @@ export class EventClaims {
     return fromMs <= this.clock.nowMs();
   }
 
-  /** An expired claim survives one sweep, since a process that was busy runs its timers before it reads the redelivery. */
   private sweep(): void {
-    this.removeExpired(this.others, this.lastSweepAtMs);
+    this.readUpToMs = this.lastSweepAtMs;
     this.lastSweepAtMs = this.clock.nowMs();
-    if (this.others.size === 0) this.sweeps.stop();
+    this.removeExpired(this.others, this.readUpToMs);
   }
 
   private removeExpired(claims: Map<string, Period>, atMs = this.clock.nowMs()): void {

@@ -1,3 +1,5 @@
+import { setMaxListeners } from 'node:events';
+
 import { BatchInbox } from '../../core/batches/batch-inbox.js';
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
@@ -53,6 +55,7 @@ export class HandlerFactory {
   batchStore: StanEventStore | undefined;
   private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
   private readonly claims = new Map<string, EventClaims>();
+  private readonly closed = new AbortController();
   private wildcardHandlers: readonly SubscribableHandler[] = [];
   private readonly telemetry: SafeTelemetry | undefined;
   private state: 'open' | 'stopped' | 'closed' = 'open';
@@ -66,6 +69,8 @@ export class HandlerFactory {
     private readonly cronJobs: Pick<CronJobs, 'recordSuccess'>,
   ) {
     const { options, events } = context;
+    // Each queue group with claims adds a listener.
+    setMaxListeners(0, this.closed.signal);
     this.deadLetterRequests = new DeadLetterRequests(() => {
       for (const { pipeline } of this.handlers.values()) pipeline.abortRequestedRuns();
     }, options);
@@ -168,6 +173,7 @@ export class HandlerFactory {
   /** Call it when the session closes. */
   close(): void {
     this.state = 'closed';
+    this.closed.abort();
   }
 
   private createQuotas(handlers: readonly SubscribableHandler[]): ReadonlyMap<string | undefined, Quota> {
@@ -309,7 +315,8 @@ export class HandlerFactory {
   /** The handlers of a queue group share one subscription to its claims. */
   private openClaims({ options }: Subscribed): EventClaims {
     const group = JSON.stringify([options.durableName, options.queueGroup]);
-    const claims = this.claims.get(group) ?? new EventClaims(group, this.context.driver, this.context.clock);
+    const { driver, clock } = this.context;
+    const claims = this.claims.get(group) ?? new EventClaims(group, driver, clock, this.closed.signal);
     this.claims.set(group, claims);
     return claims;
   }

@@ -42,7 +42,7 @@ async function startBacklog(sequence: number, options: StanSubscriptionOptions =
         return () => undefined;
       },
     };
-    const claims = new EventClaims(group, driver, clock);
+    const claims = new EventClaims(group, driver, clock, new AbortController().signal);
     return Object.assign(new PipelineHarness({ ...job, ...options }, undefined, { clock, claims }), { link });
   };
   const [owner, peer] = [join(), join()];
@@ -135,7 +135,7 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     const { clock, peer, finishRun } = await startBacklog(40);
     peer.link.isBusy = true;
     await finishRun();
-    await clock.advance(5_000);
+    clock.block(5_000);
     peer.link.read();
     await clock.advance(5_000);
     await peer.arrive(41, redelivery);
@@ -185,6 +185,18 @@ describe('an event that starts 10 s before the end of its ack wait', () => {
     await clock.advance(ms);
     await peer.arrive(41, redelivery);
     await clock.advance(2);
+    expect(peer.runs).toHaveLength(1);
+  });
+
+  it("runs in another member after a crash, although the claimant's clock is 8 s behind", async () => {
+    const { clock, owner, peer, finishRun } = await startBacklog(40);
+    peer.link.isBusy = true;
+    await finishRun();
+    clock.epochMs = () => FakeClock.prototype.epochMs.call(clock) + 8_000;
+    peer.link.read();
+    owner.link.isUp = false;
+    await clock.advance(2_000);
+    await peer.arrive(41, redelivery);
     expect(peer.runs).toHaveLength(1);
   });
 
