@@ -109,7 +109,7 @@ export async function writeStanPosition(
   }
   for (let tries = 0, isDone = found.pendingCount === 0; !isDone; tries += 1) {
     const [sent, left] = [new Set<number>(), new Set<number>()];
-    const { pendingCount } = found;
+    const { pendingCount, lastSent: sentBefore } = found;
     if (tries === maxAttempts) throw createMismatchError(found, kept.size);
     await resume(driver, found, 1, (sequence) => {
       const isAcked = sequence <= lastSent && !kept.has(sequence);
@@ -118,8 +118,8 @@ export async function writeStanPosition(
       return { isAcked, isLast: sent.size >= pendingCount };
     });
     found = await lookUp();
-    // If everything was acked, the server has sent one new event, possibly too late to be seen here.
-    isDone = found.pendingCount <= Math.max(1, left.size);
+    // If everything was acked, the server may have sent one new event, possibly too late to be seen here.
+    isDone = found.pendingCount <= Math.max(found.lastSent > sentBefore ? 1 : 0, left.size);
   }
 }
 

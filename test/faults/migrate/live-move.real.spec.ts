@@ -47,9 +47,13 @@ it.each(runs)('every command succeeds at the first attempt while publishers neve
   const onStan = { clusterId: migration.stan.clusterId, servers: migration.stanUrl };
   const onJetStream = { servers: migration.natsUrl, driver: jetstream() };
 
-  const handled: number[] = [];
+  /** For each event, the starts of the service that have handled it, so that a failure shows which move repeated it. */
+  const handled = new Map<number, number[]>();
+  let starts = 0;
   const startService = async (connection: object) => {
-    @Module({ controllers: channels.map((channel) => listenerFor(channel, {}, (id: number) => void handled.push(id))) })
+    const start = (starts += 1);
+    const handle = (id: number) => void handled.set(id, [...(handled.get(id) ?? []), start]);
+    @Module({ controllers: channels.map((channel) => listenerFor(channel, {}, handle)) })
     class Billing {}
     const strategy = new ServerStan({ ...connection, clientId: 'billing', subscription: durableQueue('billing') });
     const app = await NestFactory.createMicroservice(Billing, { strategy, logger: false });
@@ -93,8 +97,8 @@ it.each(runs)('every command succeeds at the first attempt while publishers neve
   await succeed('verify', '--deep');
   await stopNewPublisher();
   expect(await exited).toEqual([0, null]);
-  await eventually(() => expect(new Set(handled).size).toBe(published), { timeoutMs: 60_000 });
-  expect(handled).toHaveLength(published);
+  await eventually(() => expect(handled.size).toBe(published), { timeoutMs: 60_000 });
+  expect([...handled].filter(([, handlers]) => handlers.length > 1)).toEqual([]);
 });
 
 it('"migrate status" reports that the nats-server rejects the copier, and that a copier is missing', async () => {
