@@ -117,22 +117,38 @@ function toJson(root: unknown, isNested = false): string | undefined {
 }
 
 /** @param isNested - true within the details of a Nest exception, which may contain that exception */
-function reduceError(error: Error, isNested: boolean): object {
-  const message =
-    readMaskedMessage(error) ??
-    errorDetail(error, (details) => (isNested ? undefined : toJson(details, true))) ??
-    error.message;
-  const fields = Object.entries({ name: error.name, code: (error as { readonly code?: unknown }).code, message });
+function reduceError(error: NestedError, isNested: boolean): object {
+  const { code = error.code, message }: ShownFields =
+    typeof error.toJSON === 'function'
+      ? readMaskedFields(error)
+      : { message: errorDetail(error, (details) => (isNested ? undefined : toJson(details, true))) ?? error.message };
+  const fields = Object.entries({ name: error.name, code, message });
   return Object.fromEntries(fields.filter(([, field]) => typeof field === 'string' || typeof field === 'number'));
 }
 
-/** An error's `toJSON()` may mask a secret in its message. Nothing else of its result is used. */
-function readMaskedMessage(error: Error & { toJSON?(): { readonly message?: unknown } }): unknown {
+/** An error's `toJSON()` may mask or omit a message that contains a secret, so the error's own message is no fallback. */
+function readMaskedFields(error: NestedError): ShownFields {
   try {
-    return error.toJSON?.().message;
+    const json = error.toJSON?.() ?? {};
+    if (typeof json === 'string') return { message: json };
+    const { code, message } = json;
+    return {
+      code,
+      message: Array.isArray(message) ? message.filter((line) => typeof line === 'string').join('; ') : message,
+    };
   } catch {
-    return undefined;
+    return {};
   }
+}
+
+interface NestedError extends Error {
+  readonly code?: unknown;
+  toJSON?(): ShownFields | string | undefined;
+}
+
+interface ShownFields {
+  readonly code?: unknown;
+  readonly message?: unknown;
 }
 
 function toText(value: unknown): string {

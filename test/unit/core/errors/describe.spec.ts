@@ -69,7 +69,7 @@ it('a long list of names in a message ends with the number of omitted names', ()
 });
 
 describe('an error inside a thrown value', () => {
-  const toJSON = () => ({ config: { token: 'secret' } });
+  const toJSON = () => ({ message: 'declined', config: { token: 'secret' } });
   const fields = { code: 'E_CARD', config: { token: 'secret' }, toJSON };
   const error = Object.assign(new Error('declined'), fields);
   const shown = { name: 'Error', code: 'E_CARD', message: 'declined' };
@@ -96,6 +96,17 @@ describe('an error inside a thrown value', () => {
       toJSON: () => ({ ...toJSON(), message: 'bad key ***' }),
     });
     expect(errorText([masked])).toBe('[{"name":"Error","message":"bad key ***"}]');
+  });
+
+  it.each([
+    ['text', () => 'masked', { message: 'masked' }],
+    ['a list of messages', () => ({ message: ['no id', 'no name'] }), { message: 'no id; no name' }],
+    ['only a code', () => ({ code: 'PAY', token: 'secret' }), { code: 'PAY' }],
+    ['nothing', () => undefined, {}],
+    ['an exception', () => JSON.parse('secret'), {}],
+  ])('hides its own message and details if its toJSON() results in %s', (_, toJSON, expected) => {
+    for (const masked of [new Error('secret'), new HttpException({ token: 'secret' }, 400)])
+      expect(JSON.parse(errorText([Object.assign(masked, { toJSON })]))).toEqual([{ name: masked.name, ...expected }]);
   });
 
   it('keeps the object of a Nest exception, even if that contains the exception', () => {
