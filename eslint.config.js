@@ -1,6 +1,9 @@
 import js from '@eslint/js';
 import tseslint from 'typescript-eslint';
 
+const isGate = process.env.TEST_SCOPE === 'gate';
+const project = isGate ? './.ci/tsconfig.lint.json' : './tsconfig.json';
+
 /** Conventions that no preset enforces. */
 const conventions = [
   {
@@ -52,7 +55,7 @@ export default tseslint.config(
   {
     files: ['**/*.{ts,tsx}'],
     extends: [...tseslint.configs.strictTypeChecked],
-    languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
+    languageOptions: { parserOptions: { project, tsconfigRootDir: import.meta.dirname } },
     rules: {
       '@typescript-eslint/consistent-type-imports': ['error', { fixStyle: 'separate-type-imports' }],
       '@typescript-eslint/no-extraneous-class': ['error', { allowWithDecorator: true }],
@@ -222,5 +225,5 @@ export default tseslint.config(
       },
     },
   },
-  ...(process.env.TEST_SCOPE === 'gate' ? gateOverrides : []),
+  ...(isGate ? gateOverrides : []),
 );

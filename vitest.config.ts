@@ -31,6 +31,12 @@ const fromSource = {
 const compilerInputs = JSON.stringify(pkg.exports) + readFileSync(join(import.meta.dirname, 'tsconfig.json'), 'utf8');
 const fsModuleCachePath = join(import.meta.dirname, '.cache', 'vitest', hash('sha1', compilerInputs).slice(0, 12));
 
+/**
+ * By default a worker spends a fifth of its CPU time on optimizing code that hardly runs again. This flag of V8 makes it wait
+ * longer; later versions of Node reject it.
+ */
+const execArgv = process.versions.node.startsWith('20.') ? ['--interrupt-budget=1000000'] : [];
+
 const needsRealServer = '**/*.real.spec.ts';
 const needsJetStream = 'test/contract/jetstream/**';
 const stanBrokers = isGate ? 'real' : 'embedded,real';
@@ -91,6 +97,7 @@ export default defineConfig(({ mode }) => ({
         tags,
         include: [`test/${folder}/**/*.spec.ts`],
         env: { TEST_BROKERS: broker },
+        execArgv,
         hookTimeout: 60_000,
         ...test,
         setupFiles: ['reflect-metadata', test.setupFiles ?? []].flat(),

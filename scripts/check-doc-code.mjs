@@ -47,15 +47,14 @@ const { options } = ts.convertCompilerOptionsFromJson(
 const files = new Map(
   packages.map((from) => [join(root, `probe-${packages.indexOf(from)}.ts`), `export * from '${from}';`]),
 );
+const parsed = new Map();
 const host = ts.createCompilerHost(options);
 const { fileExists, readFile, getSourceFile, directoryExists } = host;
 host.fileExists = (path) => files.has(path) || fileExists(path);
 host.directoryExists = (path) => path.startsWith(join(root, 'docs-')) || directoryExists(path);
 host.readFile = (path) => files.get(path) ?? readFile(path);
 host.getSourceFile = (path, target, ...rest) =>
-  files.has(path)
-    ? ts.createSourceFile(path, files.get(path), target, true)
-    : getSourceFile.call(host, path, target, ...rest);
+  files.has(path) ? ts.createSourceFile(path, files.get(path), target, true) : parseOnce(path, target, ...rest);
 
 const probes = [...files.keys()];
 const probed = ts.createProgram(probes, options, host);
@@ -81,6 +80,12 @@ process.exitCode = problems.length === 0 ? 0 : 1;
 if (problems.length === 0) {
   console.log(`${blocks.length - examples.length} TypeScript blocks in ${pages.length} pages: all compile`);
   console.log(`${api.length} exports have a summary, and their ${examples.length} examples compile`);
+}
+
+/** Both programs contain the whole library. */
+function parseOnce(path, ...rest) {
+  if (!parsed.has(path)) parsed.set(path, getSourceFile.call(host, path, ...rest));
+  return parsed.get(path);
 }
 
 /** Name -> the first package that exports it. */

@@ -5,6 +5,6 @@ import { join } from 'node:path';
 
 const options = { cwd: join(import.meta.dirname, '..'), stdio: 'inherit' };
 execSync('npm run --silent build', options);
-execSync('npx tsc -p tsconfig.check.json', options);
+execSync('npx tsc -p .ci/tsconfig.types.json', options);
 const args = ['--enable-source-maps', '.cache/nemesis/test/faults/nemesis/main.js', ...process.argv.slice(2)];
 process.exitCode = spawnSync(process.execPath, args, options).status ?? 1;

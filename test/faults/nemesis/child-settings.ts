@@ -1,7 +1,7 @@
 import type { Observable } from 'rxjs';
 import { filter, firstValueFrom } from 'rxjs';
-import type { StanDriverChoice } from '../../../lib/index.js';
-import { jetstream } from '../../../lib/jetstream/index.js';
+import type { StanDriverChoice } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
 import type { Consumer } from './history.js';
 
 /** The settings of a child process, passed as JSON in its first argument. */

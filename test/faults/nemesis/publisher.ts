@@ -1,6 +1,6 @@
 // The publisher process of the nemesis: publishes consecutive numbers concurrently until it is paused or stopped.
 import 'reflect-metadata';
-import { ClientStan } from '../../../lib/index.js';
+import { ClientStan } from 'nestjs-stan';
 import { quietFor } from '../../support/wait.js';
 import { openHistory } from './history.js';
 import { between, seededRandom } from './random.js';

@@ -1,3 +1,4 @@
+// @module-tag slow
 import 'reflect-metadata';
 import { type as ark } from 'arktype';
 import { Type } from 'class-transformer';

@@ -1,3 +1,4 @@
+// @module-tag slow
 import { Module } from '@nestjs/common';
 import { Type } from 'class-transformer';
 import { IsDate, ValidateBy } from 'class-validator';
