@@ -75,6 +75,13 @@ const projects: Record<string, ProjectConfig & { folder: string; broker?: string
   stress: { folder: 'stress', broker: stanBrokers, testTimeout: 1_200_000, fileParallelism: false },
 };
 
+// A worker loads the library again for each project, so the gate runs a server's contract and fault tests as one project.
+if (isGate) {
+  const include = ['test/{contract,faults}/**/*.spec.ts'];
+  projects['gate-jetstream'] = { ...faults, include, broker: 'jetstream', exclude: [needsRealServer] };
+  projects['gate-real'] = { ...faults, include, broker: 'real', exclude: [needsJetStream], globalSetup };
+}
+
 const quickProjects = ['unit', 'contract', 'e2e'];
 
 export default defineConfig(({ mode }) => ({

@@ -1,6 +1,7 @@
 /**
- * Starts the longest files first. They mostly wait, so the other files run in the meantime. Vitest's own order is by
- * project name, which would leave them running alone at the end.
+ * Starts the longest files of each project first, so that they do not run alone at the end. The files of a project stay
+ * together, since Vitest reuses a worker only if the next file has the same project. End-to-end projects have only a few
+ * long files, so they come first.
  */
 import type { TestSpecification } from 'vitest/node';
 import { BaseSequencer } from 'vitest/node';
@@ -29,7 +30,14 @@ const longest = [
   'test/contract/event-store/mongodb.real.spec.ts',
   'test/faults/migrate/live-move.real.spec.ts',
   'test/unit/models/ordinary-days.spec.ts',
+  'test/unit/models/bad-days.spec.ts',
   'test/e2e/sample-app/counting.spec.ts',
+  'test/contract/jetstream/reconfigured-offline.spec.ts',
+  'test/faults/jetstream-consumers.real.spec.ts',
+  'test/faults/delayed-events.spec.ts',
+  'test/faults/resume.spec.ts',
+  'test/contract/redelivery.spec.ts',
+  'test/faults/waiting-stream.real.spec.ts',
 ];
 
 const rankOf = ({ moduleId }: TestSpecification): number => {
@@ -37,8 +45,15 @@ const rankOf = ({ moduleId }: TestSpecification): number => {
   return rank === -1 ? longest.length : rank;
 };
 
+const isEndToEnd = ({ project }: TestSpecification): boolean => project.name.startsWith('e2e');
+
 export default class LongestFilesFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    return (await super.sort(files)).sort((left, right) => rankOf(left) - rankOf(right));
+    return (await super.sort(files)).sort(
+      (left, right) =>
+        Number(isEndToEnd(right)) - Number(isEndToEnd(left)) ||
+        left.project.name.localeCompare(right.project.name) ||
+        rankOf(left) - rankOf(right),
+    );
   }
 }

@@ -29,7 +29,7 @@ export class Child {
     const { incarnation } = this;
     const program = join(import.meta.dirname, this.name === 'publisher' ? 'publisher.js' : 'consumer.js');
     const settings: ChildSettings = { ...this.settings, incarnation, seed: this.settings.seed + incarnation };
-    const child = spawn(process.execPath, ['--enable-source-maps', program, JSON.stringify(settings)]);
+    const child = spawn(process.execPath, [program, JSON.stringify(settings)]);
     this.child = child;
     this.said = new Set();
     for (const stream of [child.stdout, child.stderr])
