@@ -1,3 +1,4 @@
+// @module-tag slow
 // @module-tag weekly/real
 // @module-tag weekly/jetstream
 import type { CanActivate, PipeTransform, Type } from '@nestjs/common';

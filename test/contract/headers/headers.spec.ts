@@ -1,3 +1,4 @@
+// @module-tag slow
 import type { Message } from 'node-nats-streaming';
 import { describe, expect, it } from 'vitest';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';

@@ -1,3 +1,4 @@
+// @module-tag weekly
 import { once } from 'node:events';
 import { Controller } from '@nestjs/common';
 import type { Type } from '@nestjs/common';

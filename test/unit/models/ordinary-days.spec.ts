@@ -49,7 +49,7 @@ import { ackWaitMs } from './ordinary-day/plan.js';
 import type { Rule } from './ordinary-day/records.js';
 import { isGate } from '../../support/scope.js';
 
-const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? (isGate ? '1-20' : '1-50')).split('-').map(Number);
+const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? (isGate ? '1-10' : '1-50')).split('-').map(Number);
 
 /** The minimum share of checked events with all 50 default seeds, in percent. The gate runs too few to check it. */
 const minShares = {

@@ -1,3 +1,4 @@
+// @module-tag slow
 import { Controller, Inject, Module } from '@nestjs/common';
 import type { DynamicModule, ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

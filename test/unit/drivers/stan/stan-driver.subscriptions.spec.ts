@@ -1,3 +1,4 @@
+// @module-tag slow
 import { connect as dial } from 'node:net';
 
 import { beforeEach, describe, expect, it, vi } from 'vitest';
