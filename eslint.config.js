@@ -1,9 +1,6 @@
 import js from '@eslint/js';
 import tseslint from 'typescript-eslint';
 
-const isGate = process.env.TEST_SCOPE === 'gate';
-const project = isGate ? './.ci/tsconfig.lint.json' : './tsconfig.json';
-
 /** Conventions that no preset enforces. */
 const conventions = [
   {
@@ -20,22 +17,6 @@ const conventions = [
     selector: 'Program > VariableDeclaration > VariableDeclarator > Identifier.id[name=/^[A-Z][A-Z0-9]*_[A-Z0-9_]+$/]',
     message: 'Constants are written in camelCase; only tokens that users import are not.',
   },
-];
-
-/**
- * The gate saves time by linting the tests without type information, and by not looking for deprecations, which come with
- * new dependencies. `npm run lint` and the weekly run apply all rules.
- */
-const gateOverrides = [
-  { files: ['**/*.{ts,tsx}'], rules: { '@typescript-eslint/no-deprecated': 'off' } },
-  {
-    files: ['test/**/*.ts'],
-    extends: [tseslint.configs.disableTypeChecked],
-    // Otherwise `consistent-type-imports` reads these from the TypeScript project.
-    languageOptions: { parserOptions: { experimentalDecorators: true, emitDecoratorMetadata: true } },
-  },
-  // Comments disable some of the rules that are off here.
-  { linterOptions: { reportUnusedDisableDirectives: 'off' } },
 ];
 
 export default tseslint.config(
@@ -55,7 +36,7 @@ export default tseslint.config(
   {
     files: ['**/*.{ts,tsx}'],
     extends: [...tseslint.configs.strictTypeChecked],
-    languageOptions: { parserOptions: { project, tsconfigRootDir: import.meta.dirname } },
+    languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
     rules: {
       '@typescript-eslint/consistent-type-imports': ['error', { fixStyle: 'separate-type-imports' }],
       '@typescript-eslint/no-extraneous-class': ['error', { allowWithDecorator: true }],
@@ -225,5 +206,4 @@ export default tseslint.config(
       },
     },
   },
-  ...(isGate ? gateOverrides : []),
 );

@@ -8,9 +8,8 @@ import { defineConfig } from 'vitest/config';
 import pkg from './package.json' with { type: 'json' };
 import { useDependenciesFrom, usePackageFrom } from './test/support/installed-packages.js';
 import LongestFilesFirst from './test/support/longest-files-first.js';
-import { isGate } from './test/support/scope.js';
 import ShuffledFiles from './test/support/shuffled-files.js';
-import { findExcludedFiles, tags } from './test/support/tags.js';
+import { findSlowFiles } from './test/support/slow-files.js';
 
 // Set by scripts/test-released.mjs, scripts/test-with-dependencies.mjs and .ci/run.
 const { TEST_PACKAGE: appWithPackage, TEST_DEPENDENCIES: otherVersions, TEST_REPORT_FILE: reportFile } = process.env;
@@ -39,7 +38,7 @@ const execArgv = process.versions.node.startsWith('20.') ? ['--interrupt-budget=
 
 const needsRealServer = '**/*.real.spec.ts';
 const needsJetStream = 'test/contract/jetstream/**';
-const stanBrokers = isGate ? 'real' : 'embedded,real';
+const stanBrokers = 'embedded,real';
 const leakCheck = 'test/support/leak-check.setup.ts';
 const globalSetup = 'test/support/postgres/sql-store.setup.ts';
 
@@ -49,8 +48,7 @@ const contract = { folder: 'contract', testTimeout: 120_000, isolate: false };
 const faults = { folder: 'faults', testTimeout: 300_000, isolate: false };
 const e2e = { folder: 'e2e', testTimeout: 240_000, isolate: false };
 
-/** A weekly project runs in the gate only with the files that are tagged `gate/BROKER`. */
-const projects: Record<string, ProjectConfig & { folder: string; broker?: string; isWeekly?: boolean }> = {
+const projects: Record<string, ProjectConfig & { folder: string; broker?: string }> = {
   unit: { ...unit, setupFiles: [leakCheck, 'test/support/property-seed.setup.ts'] },
   contract: { ...contract, exclude: [needsRealServer, needsJetStream], setupFiles: [leakCheck] },
   // The SQL store of `TEST_STORE=sql` needs the longer timeout [STAN-SQL-1].
@@ -60,9 +58,8 @@ const projects: Record<string, ProjectConfig & { folder: string; broker?: string
     ...contract,
     broker: 'embedded-jetstream',
     exclude: [needsRealServer],
-    isWeekly: true,
   },
-  faults: { ...faults, exclude: [needsRealServer], isWeekly: true },
+  faults: { ...faults, exclude: [needsRealServer] },
   'faults-real': { ...faults, broker: 'real', globalSetup },
   'faults-jetstream': { ...faults, broker: 'jetstream', exclude: [needsRealServer] },
   e2e: { ...e2e, include: ['{test/e2e,sample-app}/**/*.spec.ts'], exclude: [needsRealServer] },
@@ -75,15 +72,6 @@ const projects: Record<string, ProjectConfig & { folder: string; broker?: string
   stress: { folder: 'stress', broker: stanBrokers, testTimeout: 1_200_000, fileParallelism: false },
 };
 
-// A worker loads the library again for each project, so the gate runs a server's contract and fault tests as one project.
-if (isGate) {
-  const include = ['test/{contract,faults}/**/*.spec.ts'];
-  projects['gate-jetstream'] = { ...faults, include, broker: 'jetstream', exclude: [needsRealServer] };
-  projects['gate-real'] = { ...faults, include, broker: 'real', exclude: [needsJetStream], globalSetup };
-}
-
-const quickProjects = ['unit', 'contract', 'e2e'];
-
 export default defineConfig(({ mode }) => ({
   test: {
     reporters: ['default', './scripts/timing-reporter.mjs', ...(reportFile ? ['json'] : [])],
@@ -93,7 +81,7 @@ export default defineConfig(({ mode }) => ({
     experimental: { fsModuleCache: !otherVersions && !appWithPackage, fsModuleCachePath },
     sequence: { sequencer: process.env['TEST_SHUFFLE'] ? ShuffledFiles : LongestFilesFirst },
     coverage: { provider: 'v8', include: ['lib/**/*.ts'], reporter: ['text-summary', 'json-summary', 'html'] },
-    projects: Object.entries(projects).map(([name, { folder, broker = 'embedded', isWeekly = false, ...test }]) => ({
+    projects: Object.entries(projects).map(([name, { folder, broker = 'embedded', ...test }]) => ({
       ...(!appWithPackage && fromSource),
       plugins: [
         appWithPackage ? usePackageFrom(appWithPackage) : [],
@@ -101,17 +89,14 @@ export default defineConfig(({ mode }) => ({
       ],
       test: {
         name,
-        tags,
+        tags: [{ name: 'slow' }],
         include: [`test/${folder}/**/*.spec.ts`],
         env: { TEST_BROKERS: broker },
         execArgv,
         hookTimeout: 60_000,
         ...test,
         setupFiles: ['reflect-metadata', test.setupFiles ?? []].flat(),
-        exclude: [
-          ...(test.exclude ?? []),
-          ...findExcludedFiles(quickProjects.includes(name) ? mode : 'all', broker, isWeekly),
-        ],
+        exclude: [...(test.exclude ?? []), ...(mode === 'quick' ? findSlowFiles() : [])],
       },
     })),
   },

@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 import type { CanActivate, NestInterceptor, PipeTransform, RpcExceptionFilter } from '@nestjs/common';
 import { Catch, Controller, Scope, UseFilters, UseGuards, UseInterceptors, UsePipes } from '@nestjs/common';
 

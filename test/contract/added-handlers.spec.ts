@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientStan, ServerStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';

@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler } from '@nestjs/common';
 import { StanBatch, StoreSchemaError, durableQueue } from 'nestjs-stan';

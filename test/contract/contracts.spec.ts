@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import type { CanActivate, PipeTransform, Type } from '@nestjs/common';
 import { Controller, UseGuards, UsePipes } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import type { StanContext } from 'nestjs-stan';
 import { NonRetriableException } from 'nestjs-stan';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';

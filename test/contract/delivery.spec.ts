@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 import type { Message } from 'node-nats-streaming';
 import type { StartAt } from 'nestjs-stan';
 import { expect, it } from 'vitest';

@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';

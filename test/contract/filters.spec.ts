@@ -1,5 +1,3 @@
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import type { ArgumentsHost, ExceptionFilter } from '@nestjs/common';
 import { Catch, HttpException, UseFilters } from '@nestjs/common';
 import { ExecutionContextHost } from '@nestjs/core/helpers/execution-context-host.js';

@@ -1,5 +1,3 @@
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { once } from 'node:events';
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';

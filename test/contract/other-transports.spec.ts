@@ -1,5 +1,3 @@
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import type { INestApplication } from '@nestjs/common';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import type { DeadLetter, StanSubscriptionOptions } from 'nestjs-stan';
 import { StanHealthIndicator, durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';

@@ -1,4 +1,3 @@
-// @module-tag weekly/real
 import { Controller } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import type { ClientStan, StanContext } from 'nestjs-stan';

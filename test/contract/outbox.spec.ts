@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import type { StanContext, StanServiceOptions } from 'nestjs-stan';

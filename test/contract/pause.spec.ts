@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { durableQueue, StanHealthIndicator } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';

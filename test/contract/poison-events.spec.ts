@@ -1,4 +1,3 @@
-// @module-tag weekly/real
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/embedded
 import { Logger } from '@nestjs/common';
 import type { ClientStan, PublishReceipt } from 'nestjs-stan';
 import { PayloadTooLargeError, PublishBufferFullError, StanError, uniqueClientId } from 'nestjs-stan';

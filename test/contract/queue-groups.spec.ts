@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 import type { StanContext } from 'nestjs-stan';
 import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';

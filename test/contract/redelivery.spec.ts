@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag gate/embedded-jetstream
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';
 import { useEventLoopTime } from '../support/event-loop-time.js';

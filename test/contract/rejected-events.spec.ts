@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { BadRequestException, Catch, HttpStatus, ParseIntPipe, UsePipes, ValidationPipe } from '@nestjs/common';
 import { NotFoundException, UnprocessableEntityException, UseFilters } from '@nestjs/common';
 import type { ExceptionFilter, PipeTransform } from '@nestjs/common';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag gate/embedded-jetstream
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { jetstreamManager } from '@nats-io/jetstream';

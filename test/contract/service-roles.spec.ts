@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { broadcast, NonRetriableException } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { Controller, Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { MessagePattern, Payload, Transport } from '@nestjs/microservices';

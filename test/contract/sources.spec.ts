@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { once } from 'node:events';
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler, ExecutionContext } from '@nestjs/common';

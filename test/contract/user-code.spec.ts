@@ -1,4 +1,3 @@
-// @module-tag weekly/real
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import type { CanActivate } from '@nestjs/common';

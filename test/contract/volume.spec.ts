@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/jetstream
-// @module-tag weekly/embedded
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';

@@ -8,7 +8,6 @@ import { promisify } from 'node:util';
 import { rolldown } from 'rolldown';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
-import { isGate } from '../support/scope.js';
 
 const project = join(import.meta.dirname, '../..');
 
@@ -101,7 +100,7 @@ describe('an app bundled into one file, without node_modules', () => {
     await promisify(compiler.close.bind(compiler))();
   }
 
-  const bundlers = { rolldown: bundleWithRolldown, ...(!isGate && { webpack: bundleWithWebpack }) };
+  const bundlers = { rolldown: bundleWithRolldown, webpack: bundleWithWebpack };
 
   it.each(Object.entries(bundlers))(
     'includes payload validation and the dashboard page when built by %s',

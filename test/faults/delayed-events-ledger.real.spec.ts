@@ -1,4 +1,3 @@
-// @module-tag weekly
 // Delayed events on a cluster of three whose leaders step down and are killed while events are emitted and fall due.
 // TEST_ROUNDS=3 adds more faults and a restart of the whole cluster; TEST_NATS_SERVER chooses another server.
 import { connect } from '@nats-io/transport-node';

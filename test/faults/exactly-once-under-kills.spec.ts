@@ -1,4 +1,3 @@
-// @module-tag weekly/jetstream
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,18 +12,18 @@ import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
 import { bundleProgram } from '../support/processes/bundle.js';
-import { getSeeds, isGate } from '../support/scope.js';
+import { getSeeds, rounds } from '../support/scope.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 const seeds = getSeeds();
 /**
- * The same runs must fail without the version gate. That only checks the test itself, so a few weekly runs on one
+ * The same runs must fail without the version gate. That only checks the test itself, so a few runs on one
  * broker are enough.
  */
-const seedsWithoutGate = isGate ? [] : seeds.slice(0, 3);
+const seedsWithoutGate = seeds.slice(0, 3);
 
 /** Kills per run. One is enough to show that the version gate is missing. */
-const [killsWithGate, killsWithoutGate] = [isGate ? 2 : 5, 1];
+const [killsWithGate, killsWithoutGate] = [2 * rounds, 1];
 
 /** A killed database takes long to restart on a busy machine. */
 const timeouts = { timeout: 600_000 };
@@ -45,31 +44,30 @@ const onServers = { clock: 'real', withoutEmbedded: true } as const;
 
 describe('PostgresEventStore', () => {
   const postgres = usePostgres();
-  survivesKilledMembers({ keys: isGate ? 20 : 60, versions: 20 }, () => effectsInPostgres(postgres));
+  survivesKilledMembers({ keys: 20 * rounds, versions: 20 }, () => effectsInPostgres(postgres));
 });
 
-if (!isGate)
-  describeWithMongo('MongoEventStore', () => {
-    const mongo = useMongo();
-    const load = { keys: 25, versions: 20 };
-    survivesKilledMembers(load, () => effectsInMongo(mongo));
+describeWithMongo('MongoEventStore', () => {
+  const mongo = useMongo();
+  const load = { keys: 25, versions: 20 };
+  survivesKilledMembers(load, () => effectsInMongo(mongo));
 
-    contract(
-      'a service whose mongod is killed',
-      (t) => {
-        for (const seed of seeds) {
-          it(`applies each event exactly once and in order (seed ${seed})`, timeouts, async ({ annotate }) => {
-            const outcome = await run(t, seed, await effectsInMongo(mongo), load, {
-              kill: () => mongo.server.restart(),
-            });
-            await annotate(figures(load, outcome));
-            expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
+  contract(
+    'a service whose mongod is killed',
+    (t) => {
+      for (const seed of seeds) {
+        it(`applies each event exactly once and in order (seed ${seed})`, timeouts, async ({ annotate }) => {
+          const outcome = await run(t, seed, await effectsInMongo(mongo), load, {
+            kill: () => mongo.server.restart(),
           });
-        }
-      },
-      onServers,
-    );
-  });
+          await annotate(figures(load, outcome));
+          expect(outcome).toEqual({ effects: eventsIn(load), outOfOrder: 0, parked: 0 });
+        });
+      }
+    },
+    onServers,
+  );
+});
 
 function survivesKilledMembers(load: Load, makeEffects: () => Effects | Promise<Effects>): void {
   contract(

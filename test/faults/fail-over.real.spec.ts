@@ -10,14 +10,12 @@ import { connectRawClient } from '../support/raw-client.js';
 import type { RawClient } from '../support/raw-client.js';
 import { findRealServer } from '../support/real-server.js';
 import type { RealServer } from '../support/real-server.js';
-import { isGate } from '../support/scope.js';
 import { startStanApp, startStanClient } from '../support/stan-app.js';
 import type { Topology } from '../support/topologies.js';
 import { startTopology, topologyNames } from '../support/topologies.js';
 import { eventually, quietFor } from '../support/wait.js';
 
 const hasServer = findRealServer() !== undefined;
-const topologies = isGate ? (['cluster'] as const) : topologyNames;
 
 /** Kills the leader. If it is the only node, it restarts with its store after four seconds. */
 async function killLeader(topology: Topology): Promise<RealServer> {
@@ -30,7 +28,7 @@ async function killLeader(topology: Topology): Promise<RealServer> {
   return leader;
 }
 
-describe.skipIf(!hasServer).each(topologies)('%s, whose leader is killed under load', (name) => {
+describe.skipIf(!hasServer).each(topologyNames)('%s, whose leader is killed under load', (name) => {
   it('rejects no publish, loses no acked event, and reruns no event that the redelivery guard knows', async () => {
     const topology = await startTopology(name);
     const workload = await FailOverWorkload.start(topology);

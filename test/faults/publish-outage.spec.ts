@@ -1,4 +1,3 @@
-// @module-tag gate/embedded
 import { expect, it } from 'vitest';
 import { contract, emitAll, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { ClientStan, ServerStan, StanStatus } from 'nestjs-stan';

@@ -10,7 +10,7 @@ import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { startJetStreamCluster } from '../support/jetstream-topologies.js';
 import { natsServerMinor } from '../support/real-server.js';
-import { getSeeds, isGate } from '../support/scope.js';
+import { getSeeds } from '../support/scope.js';
 import type { ServiceProcess } from '../support/service-process.js';
 import { startServiceProcess } from '../support/service-process.js';
 import { startStanClient } from '../support/stan-app.js';
@@ -60,7 +60,7 @@ contract(
       return { url, subject, driver: jetstream({ stream: { replicas: 3 } }), killServer };
     };
 
-    const targets = { 'one server': oneServer, ...(!isGate && { 'a cluster': cluster }) };
+    const targets = { 'one server': oneServer, 'a cluster': cluster };
 
     describe.each(Object.entries(targets))('on %s of nats-server 2.11 or later', (_, start) => {
       for (const seed of getSeeds()) {

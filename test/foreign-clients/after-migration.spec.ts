@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { beforeAll, describe, expect, it } from 'vitest';
 import { moveService } from '../../lib/migrate/positions/move-service.js';
 import { MigrationFixture, publish } from '../faults/migrate/fixture.js';

@@ -3,7 +3,6 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { describeBrokers } from '../support/brokers.js';
 import { listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { isGate } from '../support/scope.js';
 import { startStanApp, startStanClient } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 import { goClient, pythonClient } from './toolchains.js';
@@ -49,7 +48,7 @@ const clients = [
   { client: pythonClient, more: {} },
 ];
 
-describe.each(isGate ? clients.slice(0, 1) : clients)('$client.name', async ({ client, more }) => {
+describe.each(clients)('$client.name', async ({ client, more }) => {
   const isAvailable = await client.isAvailable();
   if (!isAvailable && inCi) throw new Error(`${client.tool} is missing in CI`);
   const title = isAvailable ? 'publishes, subscribes, resumes a durable' : `(skipped: no ${client.tool} here)`;

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { StanContext } from 'nestjs-stan';

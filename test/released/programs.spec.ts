@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { describe, it } from 'vitest';
 import { findMongod } from '../support/mongodb/use-mongodb.js';
 import { findRealServer } from '../support/real-server.js';
-import { isGate } from '../support/scope.js';
 
 const project = join(import.meta.dirname, '..', '..');
 const hasServers = [findRealServer('stan'), findRealServer('jetstream'), findMongod()].every(Boolean);
@@ -35,15 +34,8 @@ const programs = [
   ...['emit', 'search', 'outbox', 'nest', 'types'].map((name) => ({ release: '0.6.0', name })),
 ];
 
-/** The gate runs the last release's programs, and those that open a stored format which no other test opens. */
-const gatePrograms = programs.filter(
-  ({ release, name }) =>
-    release === programs.at(-1)!.release ||
-    (release === '0.1.0-4-a533dde' && ['mongodb-store', 'jetstream-store'].includes(name)),
-);
-
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
-  it.concurrent.for(isGate ? gatePrograms : programs)(
+  it.concurrent.for(programs)(
     '$name of $release passes',
     { timeout: 240_000 },
     async ({ release, name }, { expect }) => {

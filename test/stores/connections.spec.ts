@@ -16,12 +16,11 @@ import { usePostgres } from '../support/postgres/use-postgres.js';
 import { retryStart } from '../support/start-retries.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, latch, withDeadline } from '../support/wait.js';
-import { isGate } from '../support/scope.js';
 
 const postgres = usePostgres();
 const libraries = createLibraries(cleanUpAfterTest);
 const adapters = { ...libraries.adapters, ...libraries.hosts };
-const all = isGate ? ['pg', 'pg with pipeline', 'TypeORM', 'Prisma without pool'] : Object.keys(adapters);
+const all = Object.keys(adapters);
 const withKnownPool = all.filter((name) => !name.endsWith('without pool'));
 /** The host's callback lasts as long as a given-up handler, and Drizzle releases the connection only after that. */
 const heldByHandler = 'TransactionHost over Drizzle';

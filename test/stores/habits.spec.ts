@@ -13,7 +13,6 @@ import { habits, HandlerFailure } from '../support/habits/habits.js';
 import type { Habit } from '../support/habits/habits.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { isGate } from '../support/scope.js';
 import { latch } from '../support/wait.js';
 
 /*
@@ -24,7 +23,7 @@ import { latch } from '../support/wait.js';
  */
 
 type Mode = 'inbox' | 'version' | 'batch' | 'transaction';
-const modes: Mode[] = isGate ? ['inbox', 'transaction'] : ['inbox', 'version', 'batch', 'transaction'];
+const modes: Mode[] = ['inbox', 'version', 'batch', 'transaction'];
 
 interface Exception {
   readonly habit: keyof typeof habits;

@@ -27,7 +27,6 @@ import { checkStoreAdmin } from '../support/store-admin.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually, latch, quietFor } from '../support/wait.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { isGate } from '../support/scope.js';
 
 const postgres = usePostgres();
 const atEnd: (() => Promise<unknown>)[] = [];
@@ -101,8 +100,6 @@ async function failThenSucceed<Tx>(store: MemoryEventStore<Tx>, write: (tx: Tx) 
 for (const [name, adapter] of Object.entries(adapters)) {
   // These differ from their forms without `pool` only in the store's own transactions, which have tests below.
   if (name === 'Prisma' || name === 'Kysely') continue;
-  // In the gate, the other adapters run the tests below and those of the other files.
-  if (isGate && !['pg', 'pg with pipeline', 'TypeORM', 'Prisma without pool'].includes(name)) continue;
   describe(`PostgresEventStore over ${name}`, () => {
     const schema = postgres.schema();
     let made: Promise<StanEventStore> | undefined;

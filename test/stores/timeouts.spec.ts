@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { durableQueue } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';

@@ -1,6 +1,5 @@
 import type { Contract } from './contract.js';
 import { contract } from './contract.js';
-import { isGate } from './scope.js';
 
 export interface GroupRow {
   /** The queue group and durable name for the handlers of a service. */
@@ -17,7 +16,7 @@ const defaultGroup: GroupRow = { getGroup: (service) => service, getLabel: (serv
 
 /**
  * Declares a suite twice: for handlers in the queue group of their service, and for handlers with their own. The tests
- * address both by the name of the service. The gate leaves the second row to the weekly run.
+ * address both by the name of the service.
  */
 export function contractByGroup(
   title: string,
@@ -25,5 +24,5 @@ export function contractByGroup(
   options?: Parameters<typeof contract>[2],
 ): void {
   contract(title, (t) => suite(t, defaultGroup), options);
-  if (!isGate) contract(`${title}, with its own queue group`, (t) => suite(t, ownGroup), options);
+  contract(`${title}, with its own queue group`, (t) => suite(t, ownGroup), options);
 }

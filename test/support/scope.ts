@@ -1,6 +1,3 @@
-/** True in the gate, where a test with many variants runs only a few. `bash .ci/run --full` runs all of them. */
-export const isGate = process.env['TEST_SCOPE'] === 'gate';
-
 /** `TEST_ROUNDS=5` runs the long form of a fault or stress test, with five times as many faults. */
 export const rounds = Number(process.env['TEST_ROUNDS'] ?? 1);
 

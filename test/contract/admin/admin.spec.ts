@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { once } from 'node:events';
 import { durableQueue, NonRetriableException } from 'nestjs-stan';
 import type { StanContext, StanSubscriptionOptions } from 'nestjs-stan';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { RetryLaterException } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';

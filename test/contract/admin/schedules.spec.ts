@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { Controller } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import { NonRetriableException, StanCron } from 'nestjs-stan';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { durableQueue, NonRetriableException } from 'nestjs-stan';
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';

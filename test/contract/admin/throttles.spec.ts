@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag gate/embedded-jetstream
 import { RetryLaterException } from 'nestjs-stan';
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';

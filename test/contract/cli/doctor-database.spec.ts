@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';

@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { expect, it } from 'vitest';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { contract } from '../../support/contract.js';

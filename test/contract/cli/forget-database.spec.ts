@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';
 import { createVersionedService } from '../../support/versioned-service.js';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { durableQueue, NonRetriableException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 

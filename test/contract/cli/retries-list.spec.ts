@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { NonRetriableException, RetryLaterException } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';

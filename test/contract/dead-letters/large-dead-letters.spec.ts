@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { NonRetriableException, durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { describe, expect, it } from 'vitest';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';
 import { createDeadLetter, replaySubject } from '../../../lib/core/dead-letters/dead-letter.js';

@@ -1,5 +1,3 @@
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { durableQueue } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';

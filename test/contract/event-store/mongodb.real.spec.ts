@@ -1,4 +1,3 @@
-// @module-tag weekly
 import type { Type } from '@nestjs/common';
 import { Controller, Logger } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';

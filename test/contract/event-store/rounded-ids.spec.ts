@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { durableQueue, parseDeadLetter } from 'nestjs-stan';
 import type { StanDeserializer, StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';

@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import type { Type } from '@nestjs/common';
 import { Controller } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common/interfaces/index.js';

@@ -1,4 +1,3 @@
-// @module-tag weekly/real
 import type { StanContext } from 'nestjs-stan';
 import { NonRetriableException, defineEvents, durableQueue, outboxEnvelope, replaySubject } from 'nestjs-stan';
 import { expect, it } from 'vitest';

@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 // `Nats-Msg-Id` deduplicates an event that is resent because its ack was lost.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { jetstream } from 'nestjs-stan/jetstream';

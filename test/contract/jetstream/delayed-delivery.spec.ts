@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 // What keeps an acknowledged delayed event from getting lost: the durable source, its audit, and the checks before a publish.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 // JetStream's other acknowledgements: nak with a delay, and in progress.
 import type { Msg, NatsConnection } from '@nats-io/transport-node';
 import { durableQueue, RetryLaterException } from 'nestjs-stan';

@@ -1,4 +1,3 @@
-// @module-tag gate/embedded-jetstream
 // Which streams and consumers the driver creates, which it leaves alone, and how long they live.
 import type { NatsConnection } from '@nats-io/transport-node';
 import { Logger } from '@nestjs/common';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { channel, subscribe, tracingChannel, unsubscribe } from 'node:diagnostics_channel';
 import { describe, expect, it } from 'vitest';
 import type {

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -1,6 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
-// @module-tag weekly/jetstream
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { NonRetriableException, durableQueue } from 'nestjs-stan';
 import { openTelemetry } from 'nestjs-stan/opentelemetry';

@@ -1,5 +1,4 @@
 // @module-tag slow
-// @module-tag weekly/real
 import { SpanKind, SpanStatusCode, context, trace } from '@opentelemetry/api';
 import type { ReadableSpan } from '@opentelemetry/sdk-trace-base';
 import { describe, expect, it } from 'vitest';

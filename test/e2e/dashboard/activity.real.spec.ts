@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { once } from 'node:events';
 import { Controller } from '@nestjs/common';
 import type { Type } from '@nestjs/common';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Controller } from '@nestjs/common';

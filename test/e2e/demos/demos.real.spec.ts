@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { describe } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { findRealServer, startRealServer } from '../../support/real-server.js';

@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import { describe, expect, it } from 'vitest';
 import { demosOn } from './demos.suite.js';
 import { runDemo } from './run-demo.js';

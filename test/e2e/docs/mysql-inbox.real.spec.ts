@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createPool } from 'mysql2/promise';

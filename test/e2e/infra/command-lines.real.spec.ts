@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { brokers, describeBrokers } from '../../support/brokers.js';
 import { countingSuite } from './counting.suite.js';
 import { usePostgres } from './database.js';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { brokers, describeBrokers } from '../../support/brokers.js';
 import { crashSuite } from './crashes.suite.js';
 import { usePostgres } from './database.js';

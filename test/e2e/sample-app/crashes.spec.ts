@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import { brokers, describeBrokers } from '../../support/brokers.js';
 import { crashSuite } from './crashes.suite.js';
 import { usePostgres } from './database.js';

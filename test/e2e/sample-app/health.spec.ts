@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import { describe, expect, it } from 'vitest';
 import { brokers } from '../../support/brokers.js';
 import { eventually } from '../../support/wait.js';

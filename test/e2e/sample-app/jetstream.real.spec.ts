@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import type { InstanceView } from '../../../sample-app/playground/shop/service-instance.js';
 import { brokers } from '../../support/brokers.js';

@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';

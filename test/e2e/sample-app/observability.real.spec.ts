@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, it } from 'vitest';

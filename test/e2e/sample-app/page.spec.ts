@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';

@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// @module-tag weekly
+// @module-tag slow
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';

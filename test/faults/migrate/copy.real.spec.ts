@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { StanRecordBuilder } from 'nestjs-stan';
 import { describe, expect, it, vi } from 'vitest';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';

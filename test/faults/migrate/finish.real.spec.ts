@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { expect, it } from 'vitest';
 import { finishMove } from '../../../lib/migrate/finish-move.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { expect, it } from 'vitest';
 import { JetStreamApiError } from '../../../lib/drivers/jetstream/jetstream-api.js';
 import { rawHeaders } from '../../../lib/drivers/jetstream/connection/vendor-internals.js';

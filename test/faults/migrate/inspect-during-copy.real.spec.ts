@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { expect, it } from 'vitest';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { runCli } from '../../../lib/cli/run-cli.js';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';

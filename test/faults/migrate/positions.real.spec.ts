@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';
 import { inParallel } from '../../../lib/core/util/in-parallel.js';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
 import { requestProblems } from '../../../lib/migrate/endpoints/copier-problems.js';

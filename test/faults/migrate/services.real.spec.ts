@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import type { Driver } from '../../../lib/core/driver/driver.js';
 import { listServices } from '../../../lib/migrate/positions/list-services.js';

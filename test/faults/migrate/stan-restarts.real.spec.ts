@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { expect, it } from 'vitest';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';

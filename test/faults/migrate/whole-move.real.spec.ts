@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { expect, it } from 'vitest';
 import { pauseFor, systemClock } from '../../../lib/core/util/clock.js';
 import { finishMove } from '../../../lib/migrate/finish-move.js';

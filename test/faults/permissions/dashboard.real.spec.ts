@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { Controller } from '@nestjs/common';
 import { once } from 'node:events';
 import { NonRetriableException, StanCron } from 'nestjs-stan';

@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { describe, expect, it } from 'vitest';
 import { readTable, runCommonFeatures, runOptionalFeatures, startSystem } from './fixture.js';
 

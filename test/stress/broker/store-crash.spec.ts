@@ -1,4 +1,3 @@
-// @module-tag weekly
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

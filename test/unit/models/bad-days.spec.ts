@@ -12,16 +12,17 @@
  * - `due`: each due time of the job is published, and no delayed event is early. A job makes up only its latest due time,
  *   so a due time is exempt if faults leave the service no 3.5 s before the next one.
  *
- * `DAY_SEEDS=1-1000` selects the seeds. With a single one, as in `DAY_SEEDS=17`, a failure prints the day's timeline.
+ * `TEST_SEEDS=1-1000` selects the seeds. With a single one, as in `TEST_SEEDS=17`, a failure prints the day's timeline.
  */
 import { expect, it } from 'vitest';
 
+import { getSeeds } from '../../support/scope.js';
 import { simulateBadDay } from './bad-day/day.js';
 import { createCounts, ruleNames } from './bad-day/rules.js';
 
 const defaultDays = 20;
-const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? `1-${defaultDays}`).split('-').map(Number);
-const days = last - first + 1;
+const seeds = getSeeds(defaultDays);
+const days = seeds.length;
 
 /** The share of its events that a rule must check, and their number per day. Any change of timing gives other days. */
 const floors = {
@@ -39,7 +40,7 @@ it.each(['JetStream', 'STAN'])(
     await simulateBadDay(0, broker === 'JetStream');
     const failures: string[] = [];
     const totals = createCounts();
-    for (let seed = first; seed <= last; seed += 1) {
+    for (const seed of seeds) {
       const { violations, counts, timeline } = await simulateBadDay(seed, broker === 'JetStream');
       const found = Object.entries(violations).map(([rule, text]) => `seed ${seed}, ${rule} ${text}`);
       if (found.length > 0) failures.push(...found, ...(days === 1 ? timeline : []));

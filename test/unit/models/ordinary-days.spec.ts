@@ -39,7 +39,7 @@
  * An exemption covers only the events that a fault has touched, and must be a limit that the manual states. The test prints
  * the share of events that each rule has checked, and with the default seeds fails if a share drops.
  *
- * `DAY_SEEDS=1-1000` selects the seeds. With a single one, as in `DAY_SEEDS=17`, a failure prints the day's timeline.
+ * `TEST_SEEDS=1-1000` selects the seeds. With a single one, as in `TEST_SEEDS=17`, a failure prints the day's timeline.
  */
 import { expect, it } from 'vitest';
 
@@ -47,11 +47,11 @@ import { Coverage } from './ordinary-day/coverage.js';
 import { simulateDay } from './ordinary-day/day.js';
 import { ackWaitMs } from './ordinary-day/plan.js';
 import type { Rule } from './ordinary-day/records.js';
-import { isGate } from '../../support/scope.js';
+import { getSeeds } from '../../support/scope.js';
 
-const [first = 1, last = first] = (process.env['DAY_SEEDS'] ?? (isGate ? '1-10' : '1-50')).split('-').map(Number);
+const seeds = getSeeds(10);
 
-/** The minimum share of checked events with all 50 default seeds, in percent. The gate runs too few to check it. */
+/** The minimum share of checked events with `TEST_SEEDS=1-50`, in percent. Other seeds give other shares. */
 const minShares = {
   JetStream: {
     order: 95,
@@ -100,19 +100,20 @@ function listViolations(broker: string, seed: number, violations: Partial<Record
 
 it.each(['JetStream', 'STAN'] as const)(
   'several instances keep the rules of an ordinary day on %s',
-  { timeout: 30_000 + (last - first) * 2_000 },
+  { timeout: 30_000 + seeds.length * 2_000 },
   async (broker) => {
     const failures: string[] = [];
     const total = new Coverage();
-    for (let seed = first; seed <= last; seed += 1) {
+    for (const seed of seeds) {
       const { plan, violations, coverage, timeline } = await simulateDay(seed, broker === 'JetStream');
       total.add(coverage);
       const found = listViolations(broker, seed, violations);
-      if (found.length > 0) failures.push(...found, `  ${JSON.stringify(plan)}`, ...(first === last ? timeline : []));
+      if (found.length > 0)
+        failures.push(...found, `  ${JSON.stringify(plan)}`, ...(seeds.length === 1 ? timeline : []));
     }
     process.stdout.write(`Checked events on ${broker}: ${total.toString()}\n`);
     expect(failures.length, `\n${failures.join('\n')}\n`).toBe(0);
-    if (isGate || process.env['DAY_SEEDS'] !== undefined) return;
+    if (seeds[0] !== 1 || seeds.length !== 50) return;
     for (const [rule, percent] of Object.entries(minShares[broker]))
       expect.soft(total.getPercent(rule as Rule), `checked share of "${rule}"`).toBeGreaterThanOrEqual(percent);
   },
