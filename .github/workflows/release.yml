@@ -7,31 +7,56 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - uses: ./.github/actions/setup
       - name: Check that the tag names the version of the package
         run: |
           expected=v$(node -p 'require("./package.json").version')
           [ "$GITHUB_REF_NAME" = "$expected" ] || { echo "expected the tag $expected, got $GITHUB_REF_NAME"; exit 1; }
+      - name: Check that the pages do not call the package unpublished
+        run: |
+          ! git grep -n 'unpublished:start' README.md docs || { echo 'replace these passages: see contributing/releasing.md'; exit 1; }
       # npm accepts provenance only if the manifest names the repository that has built the package.
       - name: Name the repository in the manifest
-        run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+        run: |
+          url=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY
+          npm pkg set repository.type=git "repository.url=git+$url.git" "homepage=$url#readme" "bugs.url=$url/issues"
       - run: bash .ci/run
       - name: Keep the tarball that the gate has tested
         run: cp .cache/nestjs-stan.tgz "nestjs-stan-${GITHUB_REF_NAME#v}.tgz"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: tarball, path: 'nestjs-stan-*.tgz', if-no-files-found: error }
   # The jobs with credentials run no code of the project or its dependencies, and each can be rerun alone.
-  release:
+  publish:
     needs: gate
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with: { name: tarball }
+      # Trusted publishing needs npm 11.5.1 or later, and adds provenance by itself.
+      - uses: actions/setup-node@v6
+        with: { node-version: 24, package-manager-cache: false }
+      # The first version is published by hand, and a rerun must then get past this job.
+      - name: Publish, unless npm already has this very tarball
+        env:
+          DIST_TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
+        run: |
+          integrity=sha512-$(openssl dgst -sha512 -binary ./nestjs-stan-*.tgz | base64 -w 0)
+          published=$(npm view "nestjs-stan@${GITHUB_REF_NAME#v}" dist.integrity 2>/dev/null || true)
+          [ "$published" = "$integrity" ] || npm publish ./nestjs-stan-*.tgz --access public --tag "$DIST_TAG"
+  release:
+    needs: publish
     runs-on: ubuntu-latest
     timeout-minutes: 10
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { name: tarball }
       - name: Create the release, with the tarball
         env:
@@ -41,22 +66,3 @@ jobs:
           gh release create "$GITHUB_REF_NAME" ./nestjs-stan-*.tgz \
             --repo "$GITHUB_REPOSITORY" --verify-tag --prerelease="$IS_PRERELEASE" \
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
-  publish:
-    needs: release
-    runs-on: ubuntu-latest
-    timeout-minutes: 10
-    permissions:
-      id-token: write
-    steps:
-      - uses: actions/download-artifact@v4
-        with: { name: tarball }
-      - uses: actions/setup-node@v4
-        with: { node-version: 24 }
-      - name: Publish with provenance
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-          DIST_TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
-        run: |
-          registry=$(npm config get registry)
-          echo "${registry#*:}:_authToken=\${NPM_TOKEN}" >.npmrc
-          npm publish ./nestjs-stan-*.tgz --provenance --access public --tag "$DIST_TAG"
