@@ -38,7 +38,7 @@ describe('the built nestjs-stan command', () => {
   afterAll(() => broker.close());
 
   it('prints its version and its commands', async () => {
-    expect((await run(['--version'])).out).toMatch(/^\d+\.\d+\.\d+\n$/);
+    expect((await run(['--version'])).out).toMatch(/^\d+\.\d+\.\d+(-[\w.]+)?\n$/);
     expect(await run(['--help'])).toMatchObject({
       exitCode: 0,
       out: expect.stringContaining('dead-letters') as string,

@@ -55,4 +55,15 @@ it('the last release is found by its tag, or else by the subject of its commit',
   expect(findLastRelease(root).commit).toBe(released);
   git('tag', 'v1.2.3');
   expect(findLastRelease(root).commit).toBe(later);
+
+  writeFileSync(join(root, 'package.json'), '{"version":"2.0.0-rc.1"}');
+  const candidate = commit('Release 2.0.0-rc.1');
+  commit('Release 2.0.0-rc.10');
+  expect(findLastRelease(root).commit).toBe(candidate);
+
+  writeFileSync(join(root, 'package.json'), '{"version":"0.7.0"}');
+  commit('Release 0.7.0');
+  expect(findLastRelease(root).commit).toMatch(/^6039214f/);
+  git('tag', 'v0.7.0');
+  expect(findLastRelease(root).commit).toMatch(/^6039214f/);
 });
