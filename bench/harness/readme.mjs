@@ -8,12 +8,10 @@ const serviceCases = ['job-queues/loopback/per-job', 'jetstream/service/loopback
 /** Each is a label, a metric, and the cases that compare it with the baselines. */
 const headlines = [
   ['events/s', 'perSecond', ...serviceCases],
-  ['total CPU', 'totalCpuMicros', ...serviceCases],
-  ["Node's CPU", 'nodeCpuMicros', ...serviceCases],
   ['p99 latency', 'p99Ms', ...serviceCases],
   ['idle latency', 'p50Ms', 'job-queues/idle-latency'],
   ['fast set-up', 'perSecond', 'job-queues/loopback/fast', 'jetstream/service/loopback/pg-fast'],
-  ['batches', 'perSecond', 'job-queues/loopback/batched'],
+  ['batches', 'perSecond', 'job-queues/loopback/self-batched'],
   ['publishing', 'perSecond', 'stan/publish/128b', 'jetstream/publish/128b-libraries'],
   [
     'handling',

@@ -117,10 +117,12 @@ export class StanAdmin {
     return pause(this.context, request);
   }
 
+  /** Ends a pause, so that the service handles the events that have waited on the broker. */
   resume(request: ResumeRequest): Promise<ActionResult> {
     return resume(this.context, request);
   }
 
+  /** Lists the current pauses, of one service or of all. */
   paused(query: PausedQuery = {}): Promise<PausedResult> {
     return listPauses(this.context, query);
   }

@@ -70,9 +70,9 @@ describe('docs/start/example-service.md', () => {
     expect((await harness.emitted('payment:refused')).data).toEqual({ orderId: unpaid, amount: 20 });
   });
 
-  it('has a Dockerfile that copies the tarball of the README before it installs', async () => {
-    const [, tarball] = /^npm i \.\/(\S+\.tgz)/m.exec(await readFile(join(root, 'README.md'), 'utf8'));
-    expect(page).toContain(`COPY package*.json ${tarball} ./\nRUN npm ci\n`);
+  it('has a Dockerfile that copies the packed package before it installs', async () => {
+    const { name } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
+    expect(page).toContain(`COPY package*.json ${name}-*.tgz ./\nRUN npm ci\n`);
   });
 
   it('has a manifest that fits the schema of Kubernetes', () => {
