@@ -125,9 +125,9 @@ export class PublishBufferFullError extends StanError {
   }
 }
 
-/** Records that the caller has published too much at once. The field is hidden from JSON and from deep comparisons. */
-export function markAsBurst(error: PublishBufferFullError): void {
-  Object.defineProperty(error, 'isBurst', { value: true });
+/** Records which backlog has filled the buffer. The field is hidden from JSON and from deep comparisons. */
+export function setBacklogId(error: PublishBufferFullError, id: number): void {
+  Object.defineProperty(error, 'backlogId', { value: id });
 }
 
 export type MessageKind = 'event' | 'request' | 'reply';

@@ -1,7 +1,7 @@
 import type { DriverEvent, PublishSchedule } from '../driver/driver.js';
 import type { StanError } from '../errors/base.js';
 import { InvalidSubjectError } from '../errors/options.js';
-import { markAsBurst, PublishBufferFullError } from '../errors/publish.js';
+import { PublishBufferFullError, setBacklogId } from '../errors/publish.js';
 import type { ResolvedPublishOptions } from '../options/publish.js';
 import { subjectProblem } from '../options/subscription.js';
 import { queueMicrotask, systemClock } from '../util/clock.js';
@@ -64,7 +64,8 @@ export class PublishLedger {
   private count = 0;
   private sentCount = 0;
   private bytes = 0;
-  private bytesAtLastAck = 0;
+  /** Changes whenever a publish finds the buffer drained. That means half empty, since steady traffic never empties it. */
+  private backlogId = 0;
   /** Whether a publish has timed out since the last ack. */
   private hasTimedOut = false;
   private closed = false;
@@ -89,7 +90,6 @@ export class PublishLedger {
       onAcked: ({ id }) => {
         if (id > this.newestAckedId) this.newestAckedId = id;
         this.hasTimedOut = false;
-        this.bytesAtLastAck = this.bytes;
       },
       onExpired: () => (this.hasTimedOut = true),
       onLossProven: (publishes) => this.onLossProven(publishes),
@@ -121,12 +121,9 @@ export class PublishLedger {
     return this.bytes + Math.max(0, this.queues.size - maxIdleQueues) * queueOverheadBytes;
   }
 
-  /**
-   * Whether most of the buffer was filled since the last ack of a working broker. An older backlog may belong to other
-   * callers, so waiting for it can help.
-   */
-  isInBurst(): boolean {
-    return this.bytesAtLastAck <= this.bytes / 2 && this.isBrokerAcking();
+  /** Lets `OutageDetector` see whether the buffer has drained between two errors. An error without an id is an outage. */
+  identifyBacklog(error: PublishBufferFullError): void {
+    if (this.isBrokerAcking()) setBacklogId(error, this.backlogId);
   }
 
   /** False if the client is disconnected, or any publish waits for its stream or for an overdue ack. */
@@ -191,9 +188,10 @@ export class PublishLedger {
     if (limitBytes !== undefined && data.length > limitBytes) return tooLarge(subject, data, limitBytes);
     const { maxPendingPublishBytes } = this.options;
     const { pendingBytes } = this;
+    if (pendingBytes <= maxPendingPublishBytes / 2) this.backlogId += 1;
     if (pendingBytes + getBufferedBytes(subject, data, headerText) > maxPendingPublishBytes) {
       const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
-      if (this.isInBurst()) markAsBurst(error);
+      this.identifyBacklog(error);
       return error;
     }
     return undefined;

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { PublishSchedule } from '../driver/driver.js';
 import { StanClosedError } from '../errors/connection.js';
 import { describeError, describeValue, isError } from '../errors/describe.js';
-import { markAsBurst, PublishBufferFullError, PublishTimeoutError } from '../errors/publish.js';
+import { PublishBufferFullError, PublishTimeoutError } from '../errors/publish.js';
 import type { PublishReceipt } from '../options/publish.js';
 import type { PublishAttributes, ResolvedClientOptions } from '../options/server-and-client.js';
 import { assertSubject } from '../options/subscription.js';
@@ -225,8 +225,7 @@ export class Publisher {
       // Nothing else handles its rejection.
       if (isPromise(bytes)) bytes.catch(() => undefined);
       const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
-      // If most of the buffer waits for a serializer, a service that the serializer calls may be down.
-      if (this.encodings.bytes < pendingBytes / 2 && ledger()?.isInBurst() === true) markAsBurst(error);
+      ledger()?.identifyBacklog(error);
       queueMicrotask(() => outcome.settle(error, undefined));
       return;
     }

@@ -144,7 +144,7 @@ export interface ErrorFields {
   readonly code?: unknown;
   readonly errorCode?: unknown;
   readonly serviceCode?: unknown;
-  readonly isBurst?: unknown;
+  readonly backlogId?: unknown;
   readonly sqlState?: unknown;
   readonly routine?: unknown;
   readonly details?: unknown;

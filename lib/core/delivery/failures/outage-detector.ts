@@ -1,5 +1,5 @@
 import type { ResolvedSubscriptionOptions } from '../../options/subscription.js';
-import { isOutageError, isPublishBurst } from './outage-errors.js';
+import { findBacklogId, isOutageError } from './outage-errors.js';
 
 /**
  * Distinguishes a poison event from an outage of something that its handler depends on.
@@ -8,6 +8,9 @@ import { isOutageError, isPublishBurst } from './outage-errors.js';
  * - a deferral by the handler;
  * - a failure that looks like an outage, if no other event has succeeded since the event last failed. It looks like one
  *   if `isOutageError()` is true, or if three different events have failed since the last success.
+ *
+ * A full publish buffer is no outage if the broker acks and the buffer has drained since the event last failed: the
+ * event's own burst has filled it again. A buffer that stays full between deliveries is kept full by another publisher.
  */
 export class OutageDetector {
   private successes = 0;
@@ -46,18 +49,18 @@ export class OutageDetector {
   }
 
   /** Records a failed run, and returns the event's updated tally. */
-  assess({ sequence, errors, isExempt, deliveries }: FailedRun, tally: FailureTally | undefined): FailureTally {
+  assess({ sequence, errors, isExempt }: FailedRun, tally: FailureTally | undefined): FailureTally {
     const { successes, recoveries, failedSequences } = this;
     if (failedSequences.size < outageEvents) failedSequences.add(sequence);
     const previous = tally?.recoveries === recoveries ? tally : undefined;
     const hasOtherSucceeded = previous !== undefined && successes > previous.successes;
-    // A broker that has just gone silent makes any backlog look like a burst. The client knows better by the redelivery.
-    const isBurst = deliveries > 1 && errors.some(isPublishBurst);
+    const backlogId = findBacklogId(errors) ?? tally?.backlogId;
+    const isBurst = tally !== undefined && backlogId !== tally.backlogId;
     const isOutage = (error: unknown): boolean => isOutageError(error, this.options.isOutage, isBurst);
     const isWidespread = failedSequences.size >= outageEvents && !isBurst;
     this.wasLastFailureOutage = !hasOtherSucceeded && (isWidespread || errors.some(isOutage));
     const isOwn = !isExempt && !this.wasLastFailureOutage;
-    return { successes, recoveries, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
+    return { successes, recoveries, backlogId, ownFailures: (previous?.ownFailures ?? 0) + (isOwn ? 1 : 0) };
   }
 
   /** Records that a failed event was left for redelivery. */
@@ -93,7 +96,6 @@ export class OutageDetector {
 
 interface FailedRun {
   readonly sequence: number;
-  readonly deliveries: number;
   /** The error, and any that an exception filter or interceptor replaced. */
   readonly errors: readonly unknown[];
   /** True if the handler deferred the event, or never started because the event store is down. */
@@ -106,6 +108,8 @@ export interface FailureTally {
   /** The detector's counters at the event's last failure. */
   readonly successes: number;
   readonly recoveries: number;
+  /** The last backlog in the publish buffer that has failed the event. */
+  readonly backlogId: number | undefined;
 }
 
 /** More than one, since a dependency may come back for only a moment. */

@@ -27,10 +27,13 @@ export function isOutageError(error: unknown, isOutage?: (error: unknown) => unk
   return anyLink(({ message }) => typeof message === 'string' && isOutageMessage(message));
 }
 
-/** Whether the publish buffer overflowed although the broker was acking. Waiting cannot help such a run. Never throws. */
-export function isPublishBurst(error: unknown): boolean {
-  const isBurst = (link: ErrorFields): boolean => link.code === 'STAN_PUBLISH_BUFFER_FULL' && link.isBurst === true;
-  return getCauseChain(error).some((link) => tryInspect(() => isBurst(link as ErrorFields)));
+/** The id of the backlog that filled the publish buffer, if that happened while the broker was acking. Never throws. */
+export function findBacklogId(errors: readonly unknown[]): number | undefined {
+  const readId = (link: ErrorFields): unknown => link.code === 'STAN_PUBLISH_BUFFER_FULL' && link.backlogId;
+  return errors
+    .flatMap((error) => getCauseChain(error))
+    .map((link) => tryInspect(() => readId(link as ErrorFields)))
+    .find((id) => typeof id === 'number');
 }
 
 function hasCode(error: ErrorFields, kind: 'outage' | 'rejected'): boolean {

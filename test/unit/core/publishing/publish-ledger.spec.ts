@@ -392,9 +392,17 @@ describe('a full publish buffer', () => {
     return burst.at(-1).error;
   }
 
-  function isOutage(error: unknown, deliveries = 2, verdict?: boolean) {
+  /** Whether the last of these errors, one for each delivery of an event, is treated as an outage. */
+  function endsInOutage(errors: unknown[], verdict?: boolean) {
     const detector = new OutageDetector({ maxDeliveries: 1, ackWaitMs: 30_000, isOutage: () => verdict }, () => 0);
-    return detector.assess({ sequence: 1, errors: [error], isExempt: false, deliveries }, undefined).ownFailures === 0;
+    const tallies = [];
+    for (const error of errors)
+      tallies.push(detector.assess({ sequence: 1, errors: [error], isExempt: false }, tallies.at(-1)));
+    return tallies.at(-1).ownFailures === (tallies.at(-2)?.ownFailures ?? 0);
+  }
+
+  function isOutage(error: unknown, deliveries = 2, verdict?: boolean) {
+    return endsInOutage(deliveries === 1 ? [error] : [new PublishBufferFullError(1, 1), error], verdict);
   }
 
   it('is an outage in the first delivery, since the broker may have just gone silent', async () => {
@@ -421,16 +429,45 @@ describe('a full publish buffer', () => {
     const errors = [new Error('not sent', { cause: await overflow(await LedgerHarness.connected(options)) })];
     const detector = new OutageDetector({ maxDeliveries: 10, ackWaitMs: 30_000 }, () => 0);
     const tallies = [1, 2, 3, 4].map((sequence) =>
-      detector.assess({ sequence, errors, isExempt: false, deliveries: 2 }, undefined),
+      detector.assess(
+        { sequence, errors, isExempt: false },
+        { ownFailures: 0, successes: 0, recoveries: 0, backlogId: 0 },
+      ),
     );
     expect(tallies.map(({ ownFailures }) => ownFailures)).toEqual([1, 1, 1, 1]);
   });
 
-  it('is an outage if an earlier backlog fills it, although the broker acks', async () => {
+  it.each([0, 2])(
+    'is no outage if an ack arrives in each burst, and %d publishes stay pending between them',
+    async (left) => {
+      const harness = await LedgerHarness.connected(options);
+      const fanOut = () => {
+        while (harness.ledger.pendingCount > left) harness.driver.openAttempts[0].ack();
+        harness.publishAll(...'abcdef');
+        harness.driver.openAttempts[0].ack();
+        return overflow(harness);
+      };
+      expect(endsInOutage([await fanOut(), await fanOut()])).toBe(false);
+    },
+  );
+
+  it('is no outage if a single event is larger than the buffer', async () => {
     const harness = await LedgerHarness.connected(options);
-    await overflow(harness);
-    harness.driver.openAttempts[0].ack();
-    expect(isOutage(await overflow(harness))).toBe(true);
+    const publishes = harness.publishAll('a'.repeat(3_000), 'a'.repeat(3_000));
+    await nextTurn();
+    expect(endsInOutage(publishes.map(({ error }) => error))).toBe(false);
+  });
+
+  it('is an outage if another publisher keeps it full between the deliveries, although the broker acks', async () => {
+    const harness = await LedgerHarness.connected(options);
+    const first = await overflow(harness);
+    for (let count = 0; count < 20; count += 1) {
+      harness.driver.openAttempts[0].ack();
+      harness.publish('bulk');
+    }
+    const last = await overflow(harness);
+    expect(endsInOutage([first, last])).toBe(true);
+    expect(endsInOutage([first, new Error('timed out'), last])).toBe(true);
   });
 
   it('is an outage while the client is not connected', async () => {
