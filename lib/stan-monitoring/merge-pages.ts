@@ -44,7 +44,9 @@ export function mergeClients(pages: readonly Clientsz[], range: Range): Clientsz
 export function mergeClient(one: Clientz, other: Clientz): Clientz {
   const subscriptions = { ...one.subscriptions, ...other.subscriptions };
   const isRequested = one.subscriptions !== undefined || other.subscriptions !== undefined;
-  return { ...one, subs_count: one.subs_count + other.subs_count, ...(isRequested && { subscriptions }) };
+  const count = one.subs_count + other.subs_count;
+  // STAN 0.17 reports no count.
+  return { ...one, ...(!Number.isNaN(count) && { subs_count: count }), ...(isRequested && { subscriptions }) };
 }
 
 export function mergeStores(stores: readonly Storez[]): Storez {

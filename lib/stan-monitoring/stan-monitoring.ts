@@ -44,8 +44,9 @@ export class StanMonitoring {
    * For a raft cluster, see `role` in `serverz()`.
    */
   async isFTActive(): Promise<boolean> {
-    const [{ status, url }] = await this.request('isFTActive');
-    if (status === 404) throw new MonitoringError(url, 'HTTP 404', { status });
+    const [{ status }] = await this.request('isFTActive');
+    // STAN 0.17 has no such endpoint.
+    if (status === 404) return (await this.serverz()).state === 'FT_ACTIVE';
     return status === 200;
   }
 

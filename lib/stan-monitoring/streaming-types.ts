@@ -19,6 +19,7 @@ export interface Serverz {
    * clients and subscriptions lag behind, and its `pending_count` and `last_sent` differ from the leader's.
    */
   readonly role?: string;
+  /** Missing on STAN 0.17. */
   readonly node_id?: string;
   readonly now: string;
   readonly start_time: string;
@@ -94,6 +95,7 @@ export interface Subscriptionz {
 export interface Clientz {
   readonly id: string;
   readonly hb_inbox: string;
+  /** Missing on STAN 0.17. */
   readonly subs_count: number;
   readonly subscriptions?: Readonly<Record<string, readonly Subscriptionz[]>>;
 }
@@ -108,6 +110,7 @@ export interface Channelz {
   readonly bytes: number;
   readonly first_seq: number;
   readonly last_seq: number;
+  /** Missing on STAN 0.17. */
   readonly subs_count: number;
   readonly subscriptions?: readonly Subscriptionz[];
 }

@@ -253,13 +253,13 @@ async function theOne(
   );
 }
 
-async function serverz(node: RealServer): Promise<{ readonly role?: string } | undefined> {
+async function serverz(node: RealServer): Promise<{ readonly role?: string; readonly state?: string } | undefined> {
   const response = await get(node, 'serverz');
   return response?.ok ? ((await response.json()) as { role?: string }) : undefined;
 }
 
 async function isFtActive(node: RealServer): Promise<boolean> {
-  return (await get(node, 'isFTActive'))?.status === 200;
+  return (await serverz(node))?.state === 'FT_ACTIVE';
 }
 
 /** `undefined` if the node does not respond, because it is starting or frozen. */

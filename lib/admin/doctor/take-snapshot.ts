@@ -53,7 +53,7 @@ export async function readBroker(session: Session, failures: Failures): Promise<
         maxIdleMs: limits.max_inactivity / nsPerMs,
       };
     }),
-    isServing: role === undefined ? !state.startsWith('FT_') || (await monitoring.isFTActive()) : role === 'Leader',
+    isServing: role === undefined ? state !== 'FT_STANDBY' : role === 'Leader',
   };
 }
 

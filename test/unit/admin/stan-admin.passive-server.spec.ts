@@ -1,6 +1,7 @@
 // @module-tag slow
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { StanMonitoring } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
 import { StanAdmin } from '../../../lib/admin/index.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -11,7 +12,8 @@ async function serveMonitoring(serverz: object): Promise<string> {
   const limits = { max_channels: 100, max_msgs: 0, max_bytes: 0, max_age: 0, max_inactivity: 0 };
   const body = { cluster_id: 'c', server_id: 'a', version: '0.25.6', type: 'FILE', limits, total: 0, ...serverz };
   const server = createServer((request, response) => {
-    response.statusCode = request.url?.includes('isFTActive') === true ? 204 : 200;
+    // As on STAN 0.17.
+    response.statusCode = request.url?.includes('isFTActive') === true ? 404 : 200;
     response.end(JSON.stringify(body));
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -38,4 +40,12 @@ describe.each([
     const broker = { url: `nats://${address}`, clusterId: 'c', monitoringUrl: `http://${address}`, cliEnv: {} };
     expect(await runCommand(broker, 'doctor')).toMatchObject({ exitCode: 1, err: '' });
   });
+});
+
+it.each([
+  ['FT_ACTIVE', true],
+  ['FT_STANDBY', false],
+])('without its endpoint, isFTActive() takes the state %s for %s', async (state, isActive) => {
+  const monitoring = new StanMonitoring({ url: `http://${await serveMonitoring({ state })}` });
+  expect(await monitoring.isFTActive()).toBe(isActive);
 });
