@@ -1,3 +1,4 @@
+import { probeAckWaitSecs } from '../core/reports/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import type { StanMonitoring } from './stan-monitoring.js';
 import type { Channelz, Subscriptionz } from './streaming-types.js';
@@ -18,7 +19,7 @@ export class MonitoredChannels implements ChannelSource {
 
 function toChannelInfo(channel: Channelz): ChannelInfo {
   const { name, msgs, bytes, first_seq: firstSequence, last_seq: lastSequence, subscriptions = [] } = channel;
-  const groups = [...groupRows(subscriptions).values()];
+  const groups = [...groupRows(subscriptions.filter((row) => !isProbe(row))).values()];
   return {
     subject: name,
     events: msgs,
@@ -27,6 +28,11 @@ function toChannelInfo(channel: Channelz): ChannelInfo {
     lastSequence,
     subscriptions: groups.map((rows) => computeLag(channel, rows)),
   };
+}
+
+/** A probe lasts milliseconds, or as long as its session if the request to close it is lost. */
+export function isProbe(row: Subscriptionz): boolean {
+  return !row.is_durable && row.ack_wait === probeAckWaitSecs;
 }
 
 /** Groups the rows of a channel by subscription; a queue group has one row per member. */

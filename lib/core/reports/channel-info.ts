@@ -182,3 +182,6 @@ export async function findListedChannel(
 export function isAcked({ lastSent, unacked, handledUpTo = 0 }: SubscriptionDetails, sequence: number): boolean {
   return sequence <= lastSent && (unacked === 0 || sequence <= handledUpTo);
 }
+
+/** This ack wait marks the temporary subscriptions of the STAN driver, which reports leave out. */
+export const probeAckWaitSecs = 987_654;

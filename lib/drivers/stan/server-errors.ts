@@ -15,6 +15,8 @@ export interface StanServerError extends Omit<KnownError, 'kind'> {
   readonly kind: { readonly [Request in StanRequest]?: StanErrorKind };
 }
 
+export const tooManySubscriptions = 'too many subscriptions per channel';
+
 const alwaysTransient = {
   connect: 'transient',
   subscribe: 'transient',
@@ -75,7 +77,7 @@ export const stanErrors: readonly StanServerError[] = [
   { text: 'stan: invalid subject', kind: { subscribe: 'final' }, advice: invalidOption },
   { text: 'stan: durable name of a durable queue subscriber', kind: { subscribe: 'final' }, advice: invalidOption },
   {
-    text: 'too many subscriptions per channel',
+    text: tooManySubscriptions,
     kind: { subscribe: 'setup' },
     advice: 'raise max_subscriptions of the server (-msu)',
   },

@@ -299,6 +299,8 @@ export class StanDriver implements Driver {
   }
 
   private async renewSubscriptions(session: StanSession): Promise<void> {
+    // The renewal may wait for a long job.
+    this.reportIfConnected();
     await this.subscriptions.renewAll(session);
     this.reportIfConnected();
   }

@@ -82,9 +82,10 @@ export class StanSession {
   /** Subscriptions that the server has not confirmed or rejected yet. */
   private readonly pendingSubscriptions = new Set<StanSubscriptionObject>();
   private readonly pendingCloses: StanSubscriptionObject[] = [];
+  private readonly closingProbes = new Set<StanSubscriptionObject>();
 
   constructor(
-    private readonly options: ResolvedConnectionOptions,
+    readonly options: ResolvedConnectionOptions,
     private readonly listener: StanSessionListener,
     private readonly setup: StanSessionSetup,
   ) {
@@ -110,6 +111,12 @@ export class StanSession {
   /** Whether a NATS server has sent its INFO, even if the session could not be opened. */
   receivedServerInfo(): boolean {
     return this.client?.nc?.info?.server_id !== undefined;
+  }
+
+  isAtEmbeddedBroker(): boolean {
+    const info = this.client?.nc?.info;
+    // A real server may have any name, but always reports its Go version.
+    return info?.server_name === 'nestjs-stan' && info.go === undefined;
   }
 
   get clock(): Clock {
@@ -260,6 +267,14 @@ export class StanSession {
     else this.pendingCloses.push(native);
   }
 
+  /** Like `closeWhenReady()`, but a missing permission is not reported, since the service works without it. */
+  closeProbe(native: StanSubscriptionObject): void {
+    this.closingProbes.add(native);
+    for (const event of ['closed', 'error', 'timeout'] as const)
+      native.once(event, () => this.closingProbes.delete(native));
+    this.closeWhenReady(native);
+  }
+
   /** Frees a subscription that the server has not confirmed. The vendor's client would keep it. */
   discard({ inbox, inboxSub }: StanSubscriptionObject): void {
     if (this.client === undefined || !this.isAlive()) return;
@@ -368,6 +383,11 @@ export class StanSession {
     if (isPublish && subject === this.client?.subRequests) {
       // The requests never reached the STAN server, so they would only time out.
       for (const native of [...this.pendingSubscriptions]) native.emit('error', error);
+      return;
+    }
+    const [probe] = this.closingProbes;
+    if (probe !== undefined && subject === this.client?.subCloseRequests) {
+      probe.emit('error', error);
       return;
     }
     // The STAN server generates the names of ack inboxes, so the permission must cover all inboxes.

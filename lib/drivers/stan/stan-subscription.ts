@@ -19,6 +19,7 @@ import { createUnknownClientError } from './liveness.js';
 import { LostAckDetector } from './lost-ack-detector.js';
 import { MsgProto, varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
+import { probeChannel } from './probe-channel.js';
 import { classifyStanError } from './server-errors.js';
 import { getErrorText, toErrorOptions, toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
@@ -53,16 +54,20 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * Resubscribes a durable if the server may have been killed before it stored which client resumed it [STAN-DUR-5].
-   * Once a new event has arrived, the server has stored that.
+   * Closes a durable that a killed server may have left offline, because its flush was not confirmed [STAN-DUR-5].
+   * Resolves with true if it must be attached again.
    */
-  async renew(session: StanSession): Promise<void> {
+  async detachIfUnflushed(session: StanSession): Promise<boolean> {
     const { attachment, request } = this;
-    if (request.durableName === undefined || attachment === undefined || attachment.hasNewEvents) return;
-    if (this.isClosed() || !this.isAttachedTo(session)) return;
-    attachment.end();
+    if (request.durableName === undefined || attachment?.isFlushed === true || !this.isAttachedTo(session))
+      return false;
+    await this.attaching?.done;
+    // The server would pass the events of running handlers to other members.
+    await request.whenIdle?.();
+    if (this.attachment !== attachment || !this.isAttachedTo(session)) return false;
     // The error is ignored, since a server that does not know the subscription rejects the request.
-    await this.requestClose(attachment);
+    await this.detach();
+    return true;
   }
 
   /**
@@ -133,7 +138,21 @@ export class StanSubscription implements DriverSubscription {
     const attachment = new Attachment(session, native, request);
     this.attachment = attachment;
     attachment.confirmed = this.confirmation(attachment);
-    return attachment.confirmed;
+    await attachment.confirmed;
+    if (request.durableName !== undefined && !this.isClosed()) attachment.isFlushed = await this.flush(session);
+  }
+
+  /**
+   * The server flushes a channel's subscriptions before it confirms a new one, but not for a resumed durable
+   * [STAN-DUR-5]. The embedded broker always does, and tests on it must not see an extra subscription.
+   */
+  private async flush(session: StanSession): Promise<boolean> {
+    try {
+      if (!session.isAtEmbeddedBroker()) await probeChannel(session, this.request.subject, 'new');
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   /**
@@ -148,7 +167,7 @@ export class StanSubscription implements DriverSubscription {
       const startAt = request.resumeAt(serverChanged);
       return startAt === 'first' ? startAt : { agoMs: this.unservedMs(session) };
     }
-    const isAnother = serverChanged || (this.lastSequence > 0 && (await this.wasChannelRecreated(session)));
+    const isAnother = await this.isAnotherChannel(session, serverChanged);
     if (isAnother) this.lastSequence = 0;
     return request.resumeAt(isAnother);
   }
@@ -160,50 +179,18 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * Whether the server has deleted an inactive channel (`-mi`) and recreated it. Fetches the last received sequence
-   * again: a recreated channel has a different event there, or none.
+   * Whether sequences may have started over, because the server has lost its store or deleted an inactive channel
+   * (`-mi`). Fetches the last received sequence again: a new channel has a different event there, or none.
    */
-  private wasChannelRecreated(session: StanSession): Promise<boolean> {
+  private async isAnotherChannel(session: StanSession, serverChanged: boolean): Promise<boolean> {
     const { lastSequence, lastTimestampNs, request } = this;
-    return new Promise((resolve) => {
-      let isReady = false;
-      let cancelWait = (): void => undefined;
-      const finish = (isAnother: boolean): void => {
-        cancelWait();
-        resolve(isAnother);
-        if (native === undefined) return;
-        session.stopReceiving(native.inboxSub);
-        // An event may arrive before the confirmation, which then starts a timer that must end with the session.
-        if (!isReady) return;
-        stopListening();
-        session.closeWhenReady(native);
-        isReady = false;
-      };
-      const receiver: MessageReceiver = (bytes, from, to) => {
-        const { sequence, timestampNs } = new MsgProto(bytes, from, to);
-        // A later sequence means that the limits have dropped this event, so the channel is the same.
-        finish(sequence === lastSequence && timestampNs !== lastTimestampNs);
-        return true;
-      };
-      const probe = { ...request, queueGroup: undefined, maxInFlight: 1 };
-      const native = session.subscribe(probe, { sequence: lastSequence }, receiver);
-      if (native === undefined) {
-        finish(false);
-        return;
-      }
-      const stopListening = session.onEnd(() => finish(false));
-      const fail = (): void => {
-        stopListening();
-        finish(false);
-        session.discard(native);
-      };
-      native.on('ready', () => {
-        isReady = true;
-        cancelWait = session.clock.after(this.options.connectTimeoutMs, () => finish(true));
-      });
-      native.on('timeout', fail);
-      native.on('error', fail);
-    });
+    // Outside a queue group it is safe to start over, since this process knows every event that was handled.
+    if (lastSequence === 0 || (serverChanged && request.queueGroup === undefined)) return serverChanged;
+    const waitMs = serverChanged && session.isAtEmbeddedBroker() ? embeddedSilenceMs : this.options.connectTimeoutMs;
+    const event = await probeChannel(session, request.subject, { sequence: lastSequence }, waitMs);
+    // The limits have dropped that event, so there is nothing to compare.
+    if (event !== undefined && event.sequence > lastSequence) return serverChanged;
+    return event?.sequence !== lastSequence || event.timestampNs !== lastTimestampNs;
   }
 
   private confirmation(attachment: Attachment): Promise<void> {
@@ -275,11 +262,16 @@ export class StanSubscription implements DriverSubscription {
   }
 }
 
+/** The embedded broker sends a stored event right after its confirmation, so a test need not wait long for none. */
+const embeddedSilenceMs = 100;
+
 /** One subscription in one session. It ends with the session, or when it is closed. */
 class Attachment implements MessageOrigin {
   private closed = false;
   /** True once the server has confirmed it. */
   isReady = false;
+  /** True once it is known that the server has stored who reads this durable. */
+  isFlushed = false;
   hasNewEvents = false;
   /** Acks of messages that arrived before the confirmation; the server sends the two over different connections. */
   private earlyAcks: number[] = [];

@@ -6,6 +6,8 @@ import { NotConnectedError } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import { inParallel, subscribeConcurrency } from '../../core/util/in-parallel.js';
 import type { Reconnector } from '../shared/reconnector.js';
+import { tooManySubscriptions } from './server-errors.js';
+import { getErrorText } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
 import { StanSubscription } from './stan-subscription.js';
 
@@ -30,10 +32,16 @@ export class StanSubscriptions {
       if (problem !== undefined) this.reconnector.emit({ type: 'warning', error: problem });
     });
     this.open.add(subscription);
+    let limitRetries = this.currentSession()?.isAtEmbeddedBroker() === true ? 0 : maxLimitRetries;
+    const isFinal = (error: StanError): boolean => {
+      if (!getErrorText(error.cause).includes(tooManySubscriptions)) return !error.retryable;
+      limitRetries -= 1;
+      return limitRetries < 0;
+    };
     try {
       await this.attach(subscription, {
         isOver: () => subscription.isClosed(),
-        isFinal: (error) => !error.retryable,
+        isFinal,
         limitMs: this.options.reconnect.firstConnectTimeoutMs,
       });
     } catch (error) {
@@ -52,8 +60,10 @@ export class StanSubscriptions {
 
   /** For a server restart that the session has survived. Never rejects. */
   async renewAll(session: StanSession): Promise<void> {
-    await inParallel([...this.open], subscribeConcurrency, (subscription) => subscription.renew(session));
-    await this.attachAll(session);
+    const renew = async (subscription: StanSubscription): Promise<void> => {
+      if (await subscription.detachIfUnflushed(session)) await this.reattach(subscription, session);
+    };
+    await Promise.all([...this.open].map(renew));
   }
 
   areAttachedTo(session: StanSession): boolean {
@@ -101,6 +111,9 @@ export class StanSubscriptions {
     return session;
   }
 }
+
+/** The probe of another handler or instance may hold the last slot of `max_subs` for a moment. */
+const maxLimitRetries = 3;
 
 /** When to stop retrying a subscription. */
 interface AttachAttempts {

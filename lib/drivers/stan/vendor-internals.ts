@@ -28,6 +28,7 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   readonly connId: Uint8Array;
   /** The subject of its requests for a subscription. */
   readonly subRequests?: string | null;
+  readonly subCloseRequests?: string | null;
   /** Its subscriptions by inbox. Only closing one removes it. */
   readonly subMap?: object;
   /** The NATS subscription for the acks of all publishes. */
@@ -50,7 +51,7 @@ export interface VendorPendingPublish {
 /** The client's subscription, with members that its typings leave out. */
 export interface StanSubscriptionObject extends Subscription {
   /** The subject for acks; set once the server has confirmed the subscription. */
-  readonly ackInbox: string | undefined;
+  ackInbox: string | undefined;
   /** The subject of its messages. */
   readonly inbox: string;
   /** The NATS subscription for its messages. */
@@ -62,6 +63,8 @@ export interface NatsConnection extends EventEmitter {
   readonly info: {
     readonly max_payload?: number;
     readonly server_id?: string;
+    readonly server_name?: string;
+    readonly go?: string;
     readonly nonce?: string;
     readonly jetstream?: boolean;
   } | null;

@@ -1,6 +1,7 @@
 import { getControlSubject } from '../../core/options/service.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { Channelz, StanMonitoring } from '../../stan-monitoring/index.js';
+import { isProbe } from '../../stan-monitoring/monitored-channels.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { isOwnClient } from '../endpoints/tool-names.js';
 import { findConsumer, toConsumerRef, findCurrentBroker, toMoved } from './moved-consumer.js';
@@ -46,7 +47,7 @@ export async function readSubscriptions(
 
 function listReaders({ name, subscriptions = [] }: Channelz): Reader[] {
   return subscriptions
-    .filter(({ is_durable: isDurable, client_id: clientId }) => !isDurable && !isOwnClient(clientId))
+    .filter((row) => !row.is_durable && !isProbe(row) && !isOwnClient(row.client_id))
     .map(({ client_id: clientId, queue_name: queueName = '' }) => ({
       channel: name,
       clientId,

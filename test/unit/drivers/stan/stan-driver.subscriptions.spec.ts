@@ -27,6 +27,13 @@ describe('a subscription', () => {
     expect(subscribed.messages[0]).toMatchObject({ subject: 'ticket:created', sequence: 1, redelivered: false });
   });
 
+  it('with a durable name takes a single request on the embedded broker', async () => {
+    const { broker, harness } = await connectDriver();
+    const responses = broker.faults.delay('subscribeResponse', 1, { times: 2 });
+    await harness.subscribe({ durableName: 'd' });
+    expect(responses.hits).toBe(1);
+  });
+
   it('requires connect() to have been called', async () => {
     const broker = await startBroker();
     const harness = new DriverHarness(broker.port, { reconnect: { firstConnectTimeoutMs: 100 } });

@@ -10,7 +10,7 @@ import {
   SubscribeTimeoutError,
 } from '../../../../lib/core/errors/connection.js';
 import { StanSubscription } from '../../../../lib/drivers/stan/stan-subscription.js';
-import { nextTurn } from '../../../support/wait.js';
+import { eventually, nextTurn } from '../../../support/wait.js';
 import { plainRequest, SessionHarness } from './scripted-client.js';
 import type { ScriptedSubscription } from './scripted-client.js';
 
@@ -264,6 +264,64 @@ describe('a subscription in a later session', () => {
     expect(harness.subscription.isAttachedTo(next.session)).toBe(true);
     next.session.fail(new SessionLostError('orders', 'test'));
     expect(harness.subscription.isAttachedTo(next.session)).toBe(false);
+  });
+});
+
+describe('a queue group without a durable, after a possible server restart', () => {
+  async function startProbing() {
+    const { harness, session, native } = await createAttachedHarness({ queueGroup: 'mail' });
+    session.nats.receive(native.inboxSub, event(5, 'a'));
+    const next = await SessionHarness.opened({ possibleRestartCount: 1 });
+    const attaching = captureFailure(harness.subscription.attach(next.session));
+    return { harness, next, attaching, probe: next.client.subscriptions[0]! };
+  }
+
+  it.each([
+    ['resumes if its last event is still stored', event(5, 'a'), false],
+    ['starts over if that sequence has another timestamp', Buffer.from([...event(5, 'a'), 0x28, 1]), true],
+    ['starts over if a lower sequence arrives', event(1, 'a'), true],
+    ['starts over if only later events are left', event(6, 'a'), true],
+    ['starts over if no event arrives', undefined, true],
+  ])('%s', async (_, stored, isAnother) => {
+    const { harness, next, probe } = await startProbing();
+    expect([probe.queueGroup, probe.options['StartAtSequence']]).toEqual([undefined, 5]);
+    probe.emit('ready');
+    await nextTurn();
+    if (stored === undefined) next.clock.advance(300);
+    else next.nats.receive(probe.inboxSub, stored);
+    await eventually(() => expect(probe.closeCount).toBe(1));
+    probe.emit('closed');
+    await nextTurn();
+    expect(harness.serverChanges).toEqual([isAnother]);
+  });
+
+  it('keeps its position for the next attempt if the server does not reply', async () => {
+    const { harness, attaching, probe } = await startProbing();
+    probe.emit('timeout', new Error('timeout'));
+    expect(await attaching).toBeInstanceOf(SubscribeFailedError);
+    expect(harness.serverChanges).toEqual([]);
+  });
+});
+
+describe('the flush of a durable', () => {
+  it.each([
+    ['is confirmed, the durable is left open', 'ready', undefined, false],
+    ['times out, the session continues and the durable is reopened', 'timeout', new Error('timeout'), true],
+  ])('if it %s after a restart', async (_, reply, error, isReopened) => {
+    const { subscription, first } = await Harness.connected({ durableName: 'd' });
+    const attaching = subscription.attach(first.session);
+    first.client.subscriptions[0]!.emit('ready');
+    await nextTurn();
+    const [native, probe] = first.client.subscriptions;
+    probe!.emit(reply, error);
+    await nextTurn();
+    probe!.emit('closed');
+    await attaching;
+    expect([probe!.closeCount, first.reported]).toEqual([1, []]);
+    const detaching = subscription.detachIfUnflushed(first.session);
+    await nextTurn();
+    native!.emit('closed');
+    expect(await detaching).toBe(isReopened);
   });
 });
 
