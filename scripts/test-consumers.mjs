@@ -103,7 +103,7 @@ async function install(name) {
     // Before version 12, Nest generates imports without an extension, and its webpack configuration resolves no others.
     const extension = isCommonJs ? '' : '.js';
     for (const [file, text] of Object.entries(example))
-      writeFileSync(join(folder, 'src', file), text.replace('.module.js', `.module${extension}`));
+      writeFileSync(join(folder, 'src', file), text.replaceAll(".js';", `${extension}';`));
   }
   const wanted = name === NX ? applyNxRecipe(folder, tarball) : tarball;
   const args = ['install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error', wanted];
