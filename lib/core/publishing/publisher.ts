@@ -24,7 +24,12 @@ import { parseOutboxTiming, parseTiming } from './publish-timing.js';
 import { createUnknownOptionCheck } from './unknown-emit-options.js';
 import type { EmitOptionsCheck } from './unknown-emit-options.js';
 
-/** Checks, encodes and observes the events of a client, and passes them to its ledger in the order of the calls. */
+/**
+ * Checks, encodes and observes the events of a client, and passes them to its ledger in the order of the calls.
+ *
+ * An event is prepared, shown to any observers, and then takes one of two routes. It goes straight to the ledger, or it
+ * first waits in `encodings`: for its serializer or schema, for a `cancel()` of its id, or for an earlier event there.
+ */
 export class Publisher {
   private readonly encodings = new PendingEncodings(systemClock);
   private readonly cancelOrder = new CancelOrder();
@@ -45,12 +50,13 @@ export class Publisher {
       // Fast path: no options, hooks or observers.
       if (!isObserved && options === undefined && !dispatchHook.isSet() && !isStanRecord(given)) {
         const subject = this.assertPublishable(pattern, given);
-        this.dispatch(subject, this.encode(subject, given, undefined), '', outcome);
+        const bytes = this.encode(subject, given, undefined);
+        this.route({ subject, headers: undefined, headerText: '', timing: undefined, bytes }, outcome);
         return;
       }
       const prepared = this.prepare(pattern, given, options);
-      if (isObserved) this.dispatchObserved(prepared, outcome);
-      else this.dispatch(prepared.subject, prepared.bytes, prepared.headerText, outcome, prepared.timing);
+      if (isObserved) this.observeAndRoute(prepared, outcome);
+      else this.route(prepared, outcome);
     } catch (error) {
       queueMicrotask(() => outcome.settle(asError(error), undefined));
       if (isObserved) this.observeRejected(pattern, error);
@@ -90,11 +96,11 @@ export class Publisher {
     const timing = ttlMs === undefined ? undefined : { ttlMs };
     try {
       if (this.setup.isClosed()) throw new StanClosedError(`publish to "${subject}"`);
-      if (!this.setup.observer.isOn()) this.dispatch(subject, payload, headerText, outcome, timing);
-      else {
-        const headers = new Map(new URLSearchParams(headerText.slice(headersPrefix.length)));
-        this.dispatchObserved({ subject, bytes: payload, headerText, headers, timing }, outcome);
-      }
+      const isObserved = this.setup.observer.isOn();
+      const headers = isObserved ? new Map(new URLSearchParams(headerText.slice(headersPrefix.length))) : undefined;
+      const prepared = { subject, headers, headerText, timing, bytes: payload };
+      if (isObserved) this.observeAndRoute(prepared, outcome);
+      else this.route(prepared, outcome);
     } catch (error) {
       queueMicrotask(() => outcome.settle(asError(error), undefined));
     }
@@ -156,14 +162,15 @@ export class Publisher {
       early = new Promise((resolve) => resolve(encoder.encode(subject, pending, metadata)));
       early.catch(() => undefined);
     });
-    if (!(checked instanceof Promise)) return this.sample(subject, checked, encoder.encode(subject, checked, metadata));
+    if (!(checked instanceof Promise))
+      return this.sampleRoundTrip(subject, checked, encoder.encode(subject, checked, metadata));
     return checked.then((valid: unknown) =>
-      this.sample(subject, valid, early ?? encoder.encode(subject, valid, metadata)),
+      this.sampleRoundTrip(subject, valid, early ?? encoder.encode(subject, valid, metadata)),
     );
   }
 
-  /** Returns `encoded` as it is. The publish does not wait for the check. */
-  private sample<Encoded extends EncodedData | Promise<EncodedData>>(
+  /** Checks for some events that the contract still accepts them after JSON. Returns `encoded` without waiting for that. */
+  private sampleRoundTrip<Encoded extends EncodedData | Promise<EncodedData>>(
     subject: string,
     data: unknown,
     encoded: Encoded,
@@ -178,43 +185,45 @@ export class Publisher {
     return encoded;
   }
 
-  private dispatch(
-    subject: string,
-    bytes: EncodedData | Promise<EncodedData>,
-    headerText: string,
-    outcome: EmitOutcome,
-    timing?: PublishSchedule,
-  ): void {
-    if (timing?.id !== undefined) {
-      const pendingCancel = this.cancelOrder.getPendingCancel(subject, timing.id);
-      if (pendingCancel !== undefined) bytes = Promise.all([bytes, pendingCancel]).then(([encoded]) => encoded);
-      outcome = this.cancelOrder.track(subject, timing.id, outcome);
-    }
-    if (isPromise(bytes) || this.encodings.count > 0) this.dispatchInOrder(subject, bytes, headerText, outcome, timing);
-    else this.toLedger(subject, bytes, headerText, outcome, undefined, timing);
+  /** Telemetry may add headers before the event goes out. */
+  private observeAndRoute(prepared: PreparedEvent, outcome: EmitOutcome): void {
+    const { subject, bytes, headers = new Map<string, string>() } = prepared;
+    const ownNames = new Set(headers.keys());
+    const attributes = this.createAttributes(subject, headers);
+    if (isPromise(bytes))
+      bytes.then(
+        ({ length }) => (attributes.bytes = length),
+        () => undefined,
+      );
+    else attributes.bytes = bytes.length;
+    const send = (settle: EmitOutcome['settle']): void => {
+      this.route({ ...prepared, headerText: encodeWithAdded(subject, headers, ownNames) }, { settle });
+    };
+    this.setup.observer.observe(attributes, send, (error, receipt) => outcome.settle(error, receipt));
   }
 
-  private toLedger(
-    subject: string,
-    bytes: EncodedData,
-    headerText: string,
-    outcome: EmitOutcome,
-    deadline?: number,
-    timing?: PublishSchedule,
-  ): void {
+  private route(event: PreparedEvent, outcome: EmitOutcome): void {
+    const { subject, timing } = event;
+    if (timing?.id !== undefined) {
+      const pendingCancel = this.cancelOrder.getPendingCancel(subject, timing.id);
+      if (pendingCancel !== undefined)
+        event = { ...event, bytes: Promise.all([event.bytes, pendingCancel]).then(([encoded]) => encoded) };
+      outcome = this.cancelOrder.track(subject, timing.id, outcome);
+    }
+    if (isEncoded(event) && this.encodings.count === 0) this.sendToLedger(event, outcome);
+    else this.queueUntilEncoded(event, outcome);
+  }
+
+  private sendToLedger(event: PreparedEvent<EncodedData>, outcome: EmitOutcome, deadline?: number): void {
+    const { subject, bytes, headerText, timing } = event;
     const emptied = emptiedIn(bytes);
     const reported = emptied === undefined ? outcome : withEmptiedPaths(outcome, emptied);
     this.setup.openLedger().publish(subject, bytes, reported, headerText, deadline, timing);
   }
 
   /** The event's timeout starts now, and it counts against the buffer, however long its serializer takes. */
-  private dispatchInOrder(
-    subject: string,
-    bytes: EncodedData | Promise<EncodedData>,
-    headerText: string,
-    outcome: EmitOutcome,
-    timing: PublishSchedule | undefined,
-  ): void {
+  private queueUntilEncoded(event: PreparedEvent, outcome: EmitOutcome): void {
+    const { subject, bytes } = event;
     const { options, openLedger, ledger } = this.setup;
     // Connect in the meantime, unless a contract may still reject the event: a rejected event must not open a session.
     if (options.contract === undefined) openLedger();
@@ -231,29 +240,12 @@ export class Publisher {
     }
     const deadline = systemClock.nowMs() + timeoutMs;
     this.encodings.add(bytes, deadline, {
-      encoded: (encoded) => this.toLedger(subject, encoded, headerText, outcome, deadline, timing),
+      encoded: (encoded) => this.sendToLedger({ ...event, bytes: encoded }, outcome, deadline),
       failed: (error) => outcome.settle(asError(error), undefined),
       aborted: () => outcome.settle(new StanClosedError(`publish to "${subject}"`), undefined),
       expired: () =>
         outcome.settle(new PublishTimeoutError({ subject, timeoutMs, attempts: 0, mayBeStored: false }), undefined),
     });
-  }
-
-  /** Telemetry may add headers before the event goes out. */
-  private dispatchObserved(prepared: PreparedEvent, outcome: EmitOutcome): void {
-    const { subject, bytes, headers = new Map<string, string>(), timing } = prepared;
-    const ownNames = new Set(headers.keys());
-    const attributes = this.createAttributes(subject, headers);
-    if (isPromise(bytes))
-      bytes.then(
-        ({ length }) => (attributes.bytes = length),
-        () => undefined,
-      );
-    else attributes.bytes = bytes.length;
-    const send = (settle: EmitOutcome['settle']): void => {
-      this.dispatch(subject, bytes, encodeWithAdded(subject, headers, ownNames), { settle }, timing);
-    };
-    this.setup.observer.observe(attributes, send, (error, receipt) => outcome.settle(error, receipt));
   }
 
   /** Observers also see events that failed before they could be sent. */
@@ -312,12 +304,17 @@ interface PublisherSetup {
 }
 
 /** An event that is ready for the ledger, unless its serializer still works. */
-interface PreparedEvent {
+interface PreparedEvent<Bytes = EncodedData | Promise<EncodedData>> {
   readonly subject: string;
-  readonly bytes: EncodedData | Promise<EncodedData>;
+  readonly bytes: Bytes;
   readonly headerText: string;
+  /** The contents of `headerText`, for observers. */
   readonly headers: Map<string, string> | undefined;
   readonly timing: PublishSchedule | undefined;
+}
+
+function isEncoded(event: PreparedEvent): event is PreparedEvent<EncodedData> {
+  return !isPromise(event.bytes);
 }
 
 interface StoredEvent {
