@@ -1,4 +1,5 @@
-// Packs the package into .cache/nestjs-stan.tgz, and checks its manifest and how its types resolve.
+// Packs the package into .cache/nestjs-stan.tgz, and checks its manifest and how its types resolve. Packing
+// runs build-package.mjs, which fails if a service's entry point loads the embedded broker or the command.
 import { execSync } from 'node:child_process';
 import { join } from 'node:path';
 
