@@ -152,6 +152,17 @@ export function hasEvents({ num_pending: unsent, num_ack_pending: unacked }: Con
   return unsent + unacked > 0;
 }
 
+/**
+ * Whether leaders have sent these responses. During an election a replica may respond with an old state, and a replica
+ * that is still starting reports an empty consumer without `cluster`.
+ * Source: nats-server 2.15.2 server/jetstream_api.go (jsStreamInfoRequest, jsConsumerInfoRequest).
+ */
+export function hasLeader(stream: Pick<StreamInfo, 'config' | 'cluster'>, consumer: ConsumerInfo | undefined): boolean {
+  if (stream.cluster !== undefined && !stream.cluster.leader) return false;
+  if (consumer === undefined) return true;
+  return consumer.cluster === undefined ? (stream.config.num_replicas ?? 1) <= 1 : Boolean(consumer.cluster.leader);
+}
+
 export interface ListPage<Item> {
   readonly items: readonly Item[];
   /** The names of the items that exist, but whose servers are down or do not respond. */

@@ -21,7 +21,11 @@ export function getDroppedBeforeMs(stream: StreamInfo): number {
 /** Estimates when the oldest event that a consumer has not sent was stored, although that event may be gone. */
 export function estimateUnsentSinceMs({ config, state, created }: StreamInfo, consumer: ConsumerInfo): number {
   // A purge moves the consumer, so without TTLs only a deletion of the very first event looks like the age limit.
-  if (config.allow_msg_ttl !== true) return Date.parse(created);
+  if (config.allow_msg_ttl !== true) {
+    // Up to nats-server 2.12, a restart can move `created` past stored events.
+    const hasMoved = state.messages > 0 && Date.parse(state.first_ts ?? '') < Date.parse(created);
+    return hasMoved ? 0 : Date.parse(created);
+  }
   const lastActiveMs = Date.parse(consumer.delivered.last_active ?? consumer.created);
   return state.messages === 0 ? lastActiveMs : Math.min(lastActiveMs, Date.parse(state.first_ts ?? ''));
 }

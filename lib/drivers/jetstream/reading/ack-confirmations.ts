@@ -3,6 +3,7 @@ import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { NatsSubscription } from '../connection/vendor-internals.js';
 import { unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo } from '../jetstream-api.js';
+import { isSameConsumer } from './identity.js';
 import { ackText } from './jetstream-message.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import type { RequestHost } from './pull-requests.js';
@@ -25,7 +26,7 @@ interface UnconfirmedAck {
 export class AckConfirmations {
   /** By stream sequence, oldest first. */
   private readonly unconfirmed = new Map<number, UnconfirmedAck>();
-  private consumer: { readonly stream: string; readonly name: string; readonly created: string } | undefined;
+  private consumer: { readonly stream: string; readonly info: ConsumerInfo } | undefined;
   private inbox: NatsSubscription | undefined;
   private cancelCheck: (() => void) | undefined;
   private isReported = false;
@@ -41,9 +42,9 @@ export class AckConfirmations {
   }
 
   /** Sets the consumer that delivers from now on. Acks for a previous one are dropped. */
-  follow(stream: string, { name, created }: ConsumerInfo): void {
-    if (this.consumer?.stream !== stream || this.consumer.created !== created) this.clear();
-    this.consumer = { stream, name, created };
+  follow(stream: string, info: ConsumerInfo): void {
+    if (this.consumer?.stream !== stream || !isSameConsumer(this.consumer.info, info)) this.clear();
+    this.consumer = { stream, info };
   }
 
   /** Never throws. */
@@ -113,7 +114,7 @@ export class AckConfirmations {
     if (overdue.length === 0 || consumer === undefined || !host.isReady()) return;
     let info: ConsumerInfo | undefined;
     try {
-      info = await unlessMissing(host.api.consumerInfo(consumer.stream, consumer.name));
+      info = await unlessMissing(host.api.consumerInfo(consumer.stream, consumer.info.name));
     } catch {
       // The consumer has no leader at the moment.
       return;
@@ -121,7 +122,8 @@ export class AckConfirmations {
     for (const [sequence, ack] of overdue) {
       if (this.unconfirmed.get(sequence) !== ack) continue;
       // In a recreated stream, the same sequence belongs to another event.
-      if (info?.created !== consumer.created || sequence <= (info.ack_floor?.stream_seq ?? 0)) this.confirm(sequence);
+      if (!isSameConsumer(consumer.info, info) || sequence <= (info?.ack_floor?.stream_seq ?? 0))
+        this.confirm(sequence);
       else {
         if (ack.checks > retriesBeforeReport) this.report();
         ack.checks += 1;

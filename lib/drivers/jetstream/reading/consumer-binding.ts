@@ -2,7 +2,7 @@ import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { Retention } from '../../../core/reports/lost-events.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { getServerTimeMs, hasEvents, JetStreamApiError } from '../jetstream-api.js';
+import { getServerTimeMs, hasEvents, hasLeader, JetStreamApiError } from '../jetstream-api.js';
 import type { ConsumerInfo, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
 import { getDroppedBeforeMs, hasLimits } from '../retention-limits.js';
@@ -271,7 +271,8 @@ export class ConsumerBinding {
       wantsPendingNow: (info) => this.wantsPendingNow(info, isFirst),
     });
     assertPinningSupported(consumer, request);
-    if (newStart !== undefined && isNew) this.notices.reportRecreated(newStart);
+    // A deletion is reported even if a peer was the first to create the replacement.
+    if (newStart !== undefined && (isNew || lookup.hasDeleted === true)) this.notices.reportRecreated(newStart);
     if (isFirst && isNew && request.durableName !== undefined && request.startAt === 'first' && hasEvents(consumer)) {
       const predecessor = await findPredecessor(api, stream.config.name, request).catch(() => undefined);
       if (predecessor !== undefined) this.notices.reportPredecessor(stream.config.name, predecessor);
@@ -371,7 +372,7 @@ export class ConsumerBinding {
     try {
       if (this.request.queueGroup !== undefined) {
         const info = await api.consumerInfo(stream.name, consumer);
-        if (info.num_waiting > 0 || info.num_ack_pending > unackedCount) return;
+        if (!hasLeader({ config: stream }, info) || info.num_waiting > 0 || info.num_ack_pending > unackedCount) return;
       }
       await api.deleteConsumer(stream.name, consumer);
     } catch {

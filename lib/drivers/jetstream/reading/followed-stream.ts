@@ -8,17 +8,28 @@ import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import { hasForeignSources } from '../delayed/schedule.js';
 import { firstWhere, getNextEvent } from '../find-event.js';
 import type { FoundEvent } from '../find-event.js';
-import { getServerTimeMs, hasEvents, holds, isForbidden, unlessMissing } from '../jetstream-api.js';
+import {
+  getServerTimeMs,
+  hasEvents,
+  hasLeader,
+  holds,
+  isForbidden,
+  JetStreamApiError,
+  unlessMissing,
+} from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import type { JetStreamStreams } from '../jetstream-streams.js';
+import { findAckFloor } from './ack-floor.js';
 import { sourceHeader } from './copied-times.js';
 import type { AbsoluteStart } from './copied-times.js';
+import { existedAt, isSameConsumer } from './identity.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import { finishMovedSubject, findMovedSubject, hasEarlierEvents, getReadElsewhereMs } from './moved-subject.js';
 import type { MovedSubject, MovedSubjectReader } from './moved-subject.js';
+import { findSkipEvidence } from './skip-evidence.js';
 import type { StreamIndex } from './stream-index.js';
 import { StreamPosition } from './stream-position.js';
-import type { FollowOptions } from './stream-position.js';
+import type { FollowOptions, StreamChange } from './stream-position.js';
 
 export interface FollowedStreamHost {
   readonly api: JetStreamApi;
@@ -45,7 +56,16 @@ interface ReadTarget {
 /** The result of `find()`, which `start()` and `follow()` take. */
 interface Lookup extends ReadTarget {
   /** How the stream has changed since it was last followed; `undefined` if it has not. */
-  readonly change: string | undefined;
+  readonly change: StreamChange | undefined;
+  /** `find()` has deleted the consumer. */
+  readonly hasDeleted?: boolean;
+}
+
+/** A consumer that would skip stored events, and its stream at that time. */
+interface OutdatedConsumer {
+  readonly stream: StreamInfo;
+  readonly consumer: ConsumerInfo;
+  readonly evidence: string;
 }
 
 /**
@@ -87,14 +107,14 @@ export class FollowedStream {
   private beganAtMs = 0;
   private state: StreamState = 'copy';
   /** The streams that the subject has left, with the last delivered sequence, in case it returns. */
-  private readonly left = new Map<string, { readonly created: string; readonly sentTo: number }>();
+  private readonly left = new Map<string, { readonly stream: StreamInfo; readonly sentTo: number }>();
   /**
    * The events stored in other streams while the subject was moved; set until the subscription is back in its own
    * stream.
    */
   private move: (MovedSubject & { readonly home: string; readonly streams: readonly string[] }) | undefined;
-  /** An unusable consumer that was deleted. It is kept across failed attempts to create the next one. */
-  private outdated: ConsumerInfo | undefined;
+  /** Kept until the consumer is replaced, since a peer may delete it first, or creating the next one may fail. */
+  private outdated: OutdatedConsumer | undefined;
   /** Since when only unacked events have kept it on a stream that has lost the subject. */
   private blockedSinceMs: number | undefined;
 
@@ -110,7 +130,7 @@ export class FollowedStream {
   }
 
   get lastSequence(): number {
-    return this.position.lastSequence;
+    return this.position.lastEvent.sequence;
   }
 
   /** Whether the subscription switches streams as soon as it has drained the current one. */
@@ -120,7 +140,7 @@ export class FollowedStream {
 
   /** The creation time of the consumer whose position the next one continues. */
   get consumerCreatedAt(): string | undefined {
-    return this.position.consumerCreatedAt;
+    return this.position.followedConsumer?.created;
   }
 
   /** Returns false if earlier events have to be read from another stream first. */
@@ -144,31 +164,18 @@ export class FollowedStream {
    * previous one while its consumer still has events or no stream has the subject. Rejects with a `JetStreamApiError`.
    */
   async find(): Promise<Lookup> {
-    for (let isSure = false; ; isSure = true) {
-      const target = await this.findTarget();
-      const { stream, consumer } = target;
-      this.beganAtMs ||= getServerTimeMs(stream);
-      const change =
-        target.isInterim === true
-          ? `its subject belonged to the stream "${stream.config.name}" for a while`
-          : await this.position.whatChanged(stream);
-      const lookup = { ...target, change };
-      const isAhead =
-        consumer !== undefined && (this.position.isAhead(stream, consumer, change) || this.hasSkipped(target));
-      if (!isAhead && !this.mayComeBack(lookup)) {
-        // The position in the previous stream is obsolete.
-        if (consumer !== undefined && change !== undefined && this.request.durableName === undefined)
-          this.request.resumeAt(true);
+    for (let isRecheck = false; ; isRecheck = true) {
+      const lookup = await this.lookUp();
+      const { consumer, change } = lookup;
+      const outdated = this.findOutdated(lookup);
+      if (outdated !== undefined) {
+        if (await this.confirmOutdated(outdated, change)) return this.discardConsumer(lookup);
+      } else if (consumer !== undefined) {
+        this.outdated = undefined;
+        // This makes the subscription forget its position in the previous stream.
+        if (change !== undefined && this.request.durableName === undefined) this.request.resumeAt(true);
         return lookup;
-      }
-      if (isSure) {
-        // Requested again, because its pending count must include every event of the stream.
-        this.outdated =
-          (await unlessMissing(this.host.api.consumerInfo(stream.config.name, this.consumer))) ?? consumer;
-        if (isAhead && !this.host.hasExternalConsumers)
-          await unlessMissing(this.host.api.deleteConsumer(stream.config.name, this.consumer));
-        return { ...lookup, consumer: undefined };
-      }
+      } else if (isRecheck || !this.mayComeBack(lookup)) return lookup;
       await pauseFor(this.host.clock, recheckMs);
     }
   }
@@ -206,6 +213,48 @@ export class FollowedStream {
     this.host.reconnector.problems.clear(this);
   }
 
+  private async lookUp(): Promise<Lookup> {
+    const { lastEvent } = this.position;
+    const target = await this.findTarget();
+    const { stream, consumer, isInterim = false } = target;
+    this.beganAtMs ||= getServerTimeMs(stream);
+    if (this.outdated?.stream.config.name !== stream.config.name) this.outdated = undefined;
+    if (isInterim) return { ...target, change: { kind: 'interim' } };
+    return { ...target, change: await this.position.findChange(stream, consumer, lastEvent) };
+  }
+
+  private findOutdated({ stream, consumer, change }: Lookup): OutdatedConsumer | undefined {
+    if (consumer === undefined) return undefined;
+    const { followedConsumer } = this.position;
+    const hasSetFilter = followedConsumer !== undefined && !this.host.hasExternalConsumers;
+    const evidence = findSkipEvidence(stream, consumer, {
+      lostSequence: isSameConsumer(followedConsumer, consumer) ? change?.lostSequence : undefined,
+      subject: hasSetFilter ? this.request.subject : undefined,
+    });
+    return evidence === undefined ? undefined : { stream, consumer, evidence };
+  }
+
+  /**
+   * Records an outdated consumer, and resolves with whether the previous check found the same one. It reads the consumer
+   * again, because a peer may have replaced it, and because its pending count must include every event of the stream.
+   */
+  private async confirmOutdated(found: OutdatedConsumer, change: StreamChange | undefined): Promise<boolean> {
+    const { stream } = found;
+    const previous = this.outdated?.consumer;
+    const consumer = await unlessMissing(this.host.api.consumerInfo(stream.config.name, this.consumer));
+    const latest = isSameConsumer(found.consumer, consumer)
+      ? this.findOutdated({ stream, consumer, change })
+      : undefined;
+    this.outdated = latest ?? this.outdated ?? found;
+    return isSameConsumer(previous, latest?.consumer);
+  }
+
+  private async discardConsumer({ stream, change, isInterim }: Lookup): Promise<Lookup> {
+    const { api, hasExternalConsumers } = this.host;
+    if (!hasExternalConsumers) await unlessMissing(api.deleteConsumer(stream.config.name, this.consumer));
+    return { stream, change, isInterim, hasDeleted: !hasExternalConsumers };
+  }
+
   private async findTarget(): Promise<ReadTarget> {
     const { subject, durableName } = this.request;
     const { streams } = this.host;
@@ -222,8 +271,8 @@ export class FollowedStream {
     const isDrained = hasLostSubject && before.consumer !== undefined && !hasEvents(before.consumer);
     if (this.state !== 'copy') this.state = isDrained ? 'drained' : 'origin';
     if (isDrained) {
-      const { created, config } = before.stream;
-      this.left.set(config.name, { created, sentTo: before.consumer.delivered.stream_seq });
+      const { stream } = before;
+      this.left.set(stream.config.name, { stream, sentTo: before.consumer.delivered.stream_seq });
     }
     if (!hasLostSubject || (before.consumer !== undefined && !isDrained)) {
       await this.checkBlockedMove(before, hasLostSubject);
@@ -306,33 +355,28 @@ export class FollowedStream {
   }
 
   /**
-   * Whether the subject was removed from the consumer's filter while it was being read, so that the consumer skipped
-   * events. A stream with retention "interest" has not kept these.
-   */
-  private hasSkipped({ stream, consumer }: ReadTarget): boolean {
-    if (consumer === undefined || this.position.name === undefined || this.host.hasExternalConsumers) return false;
-    if (stream.config.retention === 'interest') return false;
-    const { filter_subject: one = '', filter_subjects: several = [] } = consumer.config;
-    const filters = one === '' ? several : [one];
-    return filters.length > 0 && !holds({ subjects: filters }, this.request.subject);
-  }
-
-  /**
    * The program that deleted the consumer may be about to recreate it. With retention "interest", waiting for that
    * would lose events.
    */
-  private mayComeBack({ stream, consumer, change }: Lookup): boolean {
-    if (consumer !== undefined || this.position.name === undefined || change !== undefined) return false;
+  private mayComeBack({ stream, change }: Lookup): boolean {
+    if (this.position.name === undefined || change !== undefined) return false;
     return this.request.durableName !== undefined && stream.config.retention !== 'interest';
   }
 
   /**
    * Requests the consumer first, so that the stream cannot appear to have fewer events than the consumer has delivered.
+   * Accepts only the responses of leaders.
    */
   private async inspect(name: string): Promise<ReadTarget> {
-    const { api } = this.host;
-    const consumer = await unlessMissing(api.consumerInfo(name, this.consumer));
-    return { stream: await api.streamInfo(name), consumer };
+    const { api, clock } = this.host;
+    for (let isRecheck = false; ; isRecheck = true) {
+      const consumer = await unlessMissing(api.consumerInfo(name, this.consumer));
+      const stream = await api.streamInfo(name);
+      if (hasLeader(stream, consumer)) return { stream, consumer };
+      if (isRecheck) throw new JetStreamApiError(`the stream "${name}" or its consumer has no leader`, 503);
+      // A consumer that a peer has just created is still electing its first leader.
+      await pauseFor(clock, recheckMs);
+    }
   }
 
   /**
@@ -350,8 +394,7 @@ export class FollowedStream {
     found.sort((one, other) => Date.parse(one.consumer.created) - Date.parse(other.consumer.created));
     const left = found.find(({ consumer }) => hasEvents(consumer)) ?? found.at(-1);
     if (left === undefined) return undefined;
-    const { consumer } = left;
-    const stream = await api.streamInfo(left.stream);
+    const { stream, consumer = left.consumer } = await this.inspect(left.stream);
     this.position.follow(stream, consumer, { isMadeHere: false, isReading: false, isSameStream: false });
     this.state = hasEvents(consumer) ? 'origin' : 'drained';
     if (this.state === 'drained') {
@@ -365,26 +408,23 @@ export class FollowedStream {
   }
 
   /** The start position after the consumer was lost, for example to its inactive threshold. */
-  private async startAgain(info: StreamInfo, change: string | undefined): Promise<NewStart<StartAt>> {
+  private async startAgain(info: StreamInfo, change: StreamChange | undefined): Promise<NewStart<StartAt>> {
     const { outdated } = this;
     const isChanged = change !== undefined || outdated !== undefined;
     const { config } = info;
-    const why =
-      change ?? (outdated === undefined ? 'its consumer was deleted' : 'its consumer would have skipped events');
+    const why = describeCause(config.name, change, outdated);
     const notice = { why, advice: this.adviceFor(config, isChanged) };
     const isDurable = this.request.durableName !== undefined;
     // A work queue has deleted the handled events, and the server accepts no other start position.
     if (config.retention === 'workqueue') return { startAt: 'first', ...(isDurable ? notice : { why }) };
     if (!isDurable) return { startAt: this.resumeAt(isChanged), why };
+    if (outdated !== undefined || change?.kind === 'restored')
+      return { startAt: { sequence: await this.sequenceAfterLoss(info) }, ...notice };
+    if (change === undefined) return { startAt: { sequence: (await this.findHandledTo(info)) + 1 }, ...notice };
     const { sequence, timestampNs } = this.position.handledTo;
-    if (outdated !== undefined || (change !== undefined && this.position.isOlderCopy(info))) {
-      const ackFloor = outdated?.ack_floor?.stream_seq ?? sequence;
-      const handledTo = this.position.name === undefined ? ackFloor : Math.min(ackFloor, sequence);
-      return { startAt: { sequence: await this.sequenceAfterLoss(info, handledTo) }, ...notice };
-    }
-    if (change === undefined) return { startAt: { sequence: sequence + 1 }, ...notice };
     const left = this.left.get(config.name);
-    if (left?.created === info.created) return { startAt: { sequence: left.sentTo + 1 }, ...notice };
+    if (left !== undefined && existedAt(left.stream, info))
+      return { startAt: { sequence: left.sentTo + 1 }, ...notice };
     if (hasForeignSources(config) || (await this.beginsWithCopies(info)))
       return { startAt: { sequence: await this.sequenceAfterCopies(info, sequence) }, ...notice };
     // Sequences restart at 1 in the new stream, so the position is a time.
@@ -415,15 +455,27 @@ export class FollowedStream {
    * Where to resume in a stream that was restored or has lost its last events: after the surviving handled events, and
    * before all that were stored since. The new events reuse sequences that were already handled.
    */
-  private async sequenceAfterLoss({ config, state }: StreamInfo, handledTo: number): Promise<number> {
+  private async sequenceAfterLoss(stream: StreamInfo): Promise<number> {
+    const { config, state } = stream;
+    const { outdated } = this;
     // A surviving consumer counts the events stored since as pending.
-    const next = Math.min(handledTo, state.last_seq - (this.outdated?.num_pending ?? 0)) + 1;
-    const lastSentAtMs = Date.parse(this.outdated?.delivered.last_active ?? '');
+    const lastSurvivor = (outdated?.stream ?? stream).state.last_seq - (outdated?.consumer.num_pending ?? 0);
+    const next = Math.min(await this.findHandledTo(stream), lastSurvivor) + 1;
+    const lastSentAtMs = Date.parse(outdated?.consumer.delivered.last_active ?? '');
     const sinceMs = this.position.name === undefined ? lastSentAtMs : (this.position.lastStoredAtMs ?? this.beganAtMs);
     if (Number.isNaN(sinceMs)) return next;
     const range = { stream: config.name, subject: this.request.subject, from: state.first_seq, to: state.last_seq };
     const isNew = ({ storedAtMs }: FoundEvent): boolean => storedAtMs >= sinceMs - clockDifferenceMs;
     return Math.min(next, await firstWhere(this.host.api, range, isNew));
+  }
+
+  /** The lower of this subscription's position and the outdated consumer's, as far as they exist. */
+  private async findHandledTo(stream: StreamInfo): Promise<number> {
+    const { handledTo, followedConsumer } = this.position;
+    const findFloor = async (consumer: ConsumerInfo | undefined): Promise<number> =>
+      consumer === undefined ? Infinity : findAckFloor(this.host.api, stream, this.request.subject, consumer);
+    const own = handledTo.sequence > 0 ? handledTo.sequence : await findFloor(followedConsumer);
+    return Math.min(own, await findFloor(this.outdated?.consumer));
   }
 
   /** Its sources may have been removed since. */
@@ -470,6 +522,22 @@ export class FollowedStream {
     const { subject } = this.request;
     this.host.reconnector.report(this, { kind: 'stream', subject }, subscriptionProblem(subject, reason, advice));
   }
+}
+
+function describeCause(
+  stream: string,
+  change: StreamChange | undefined,
+  outdated: OutdatedConsumer | undefined,
+): string {
+  const causes = {
+    moved: `its subject belongs to the stream "${stream}" now`,
+    interim: `its subject belonged to the stream "${stream}" for a while`,
+    recreated: 'its stream was deleted',
+    restored: 'its stream was restored from an older copy',
+  };
+  const cause = change === undefined ? undefined : causes[change.kind];
+  if (outdated === undefined) return cause ?? 'its consumer was deleted';
+  return `${cause ?? 'its consumer would have skipped events'} (${outdated.evidence})`;
 }
 
 /** `agoMs` counts from the server's clock, and a sequence beyond the last event means the next new one, as on STAN. */

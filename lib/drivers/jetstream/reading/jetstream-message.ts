@@ -215,7 +215,10 @@ export class AckSubject {
     return Number.isSafeInteger(deliveries) && Number.isSafeInteger(sequence) && !Number.isNaN(timestampNs);
   }
 
-  /** The number between a dot and the next; `NaN` if it is not a number. */
+  /**
+   * The number between a dot and the next; `NaN` if it is not a number. A timestamp exceeds 2⁵³, so its last steps round,
+   * and the result can differ from `Number()`. Do not change that: stored inbox ids and retry records contain the result.
+   */
   private numberAfter(bytes: Uint8Array, index: number): number {
     const from = (this.dots[index] ?? 0) + 1;
     const to = this.dots[index + 1] ?? 0;

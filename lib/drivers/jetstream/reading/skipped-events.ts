@@ -4,6 +4,7 @@ import { nsPerMs } from '../../../core/util/clock.js';
 import { getLastDelivered, getServerTimeMs } from '../jetstream-api.js';
 import type { ConsumerInfo, StreamConfig, StreamInfo } from '../jetstream-api.js';
 import { estimateUnsentSinceMs, getDroppedBeforeMs, hasLimits, isFullWith } from '../retention-limits.js';
+import { isSameConsumer } from './identity.js';
 import type { AckSubject } from './jetstream-message.js';
 
 /**
@@ -14,7 +15,7 @@ import type { AckSubject } from './jetstream-message.js';
  * In a stream with other subjects, sequences prove nothing. There it compares the deliveries with an earlier backlog.
  */
 export class SkippedEvents {
-  private source: { readonly created: string; readonly method: Method } | undefined;
+  private source: { readonly consumer: ConsumerInfo; readonly method: Method } | undefined;
   private position: Position = { sequence: 0, deliveries: 0, redeliveries: 0, sinceMs: 0 };
   /** `unmeasured` if a delivery has shown that more events are waiting. */
   private backlog: Backlog | 'unmeasured' | undefined;
@@ -42,12 +43,12 @@ export class SkippedEvents {
 
   /** Returns the lost events in order. The consumer must have been read before the stream. */
   check(stream: StreamInfo, consumer: ConsumerInfo, isReading: boolean): LostRange[] {
-    const { created, delivered, num_pending: pending } = consumer;
+    const { delivered, num_pending: pending } = consumer;
     const { stream_seq: sequence, consumer_seq: deliveries } = delivered;
     const { first_seq: first } = stream.state;
     const method = chooseMethod(stream.config, this.subject);
-    const isSame = method === this.source?.method && created === this.source.created;
-    this.source = { created, method };
+    const isSame = method === this.source?.method && isSameConsumer(this.source.consumer, consumer);
+    this.source = { consumer, method };
     if (!isSame) this.gaps = [];
     // A server that has restarted may have set the consumer back.
     const isContinuous = isSame && isReading;

@@ -1,7 +1,8 @@
 import { nsPerMs } from '../../../core/util/clock.js';
 import { isForbidden, isMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, EventSelector, JetStreamApi, StreamInfo } from '../jetstream-api.js';
-import { stageKey } from '../jetstream-streams.js';
+import { getAckFloor } from './ack-floor.js';
+import { existedAt, isSameConsumer } from './identity.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import { consumerMetadata } from './service-consumer.js';
 
@@ -12,6 +13,19 @@ interface Mark {
   readonly timestampNs: number;
 }
 
+/**
+ * Why the position does not apply to a stream.
+ * - `moved`: the subject belongs to another stream now.
+ * - `interim`: the subject belonged to that other stream only for a while.
+ * - `recreated`: the stream has the same name, but seems to be a new one.
+ * - `restored`: it is an earlier state of the followed stream, and may have grown again.
+ */
+export interface StreamChange {
+  readonly kind: 'moved' | 'interim' | 'recreated' | 'restored';
+  /** The last received sequence, if the stream ends before it or has another event there. */
+  readonly lostSequence?: number;
+}
+
 export interface FollowOptions {
   /** This subscription created the consumer, to continue from the previous one. */
   readonly isMadeHere: boolean;
@@ -19,13 +33,16 @@ export interface FollowOptions {
   readonly isReading: boolean;
 }
 
+/** A delivery's time is rounded to a double, and `Date.parse()` truncates, so they can be just over 1 ms apart. */
+const maxDecodingErrorNs = 2 * nsPerMs;
+
 /**
  * A subscription's position in its stream and consumer. Operators may delete, recreate, reset or restore either one,
  * which invalidates the position. Only this class decides whether that has happened.
  */
 export class StreamPosition {
-  private stream: { readonly name: string; readonly created: string } | undefined;
-  private consumerCreated: string | undefined;
+  private stream: StreamInfo | undefined;
+  private consumer: ConsumerInfo | undefined;
   private last: Mark = { sequence: 0, timestampNs: 0 };
   /** The last event at each heartbeat within the past ack wait, oldest first. */
   private servedTo: Mark[] = [];
@@ -39,15 +56,16 @@ export class StreamPosition {
 
   /** The name of the stream; `undefined` if none is followed yet. */
   get name(): string | undefined {
-    return this.stream?.name;
+    return this.stream?.config.name;
   }
 
-  get consumerCreatedAt(): string | undefined {
-    return this.consumerCreated;
+  /** The consumer as of the last `follow()`. */
+  get followedConsumer(): ConsumerInfo | undefined {
+    return this.consumer;
   }
 
-  get lastSequence(): number {
-    return this.last.sequence;
+  get lastEvent(): Mark {
+    return this.last;
   }
 
   /** When the last received event was stored; `undefined` if unknown. */
@@ -81,41 +99,29 @@ export class StreamPosition {
     return !redelivered && sequence > this.sentAgainTo;
   }
 
-  /** Describes how a stream differs from the followed one; `undefined` if it is the same, or if none is followed. */
-  async whatChanged(info: StreamInfo): Promise<string | undefined> {
-    const { name } = info.config;
-    if (this.stream === undefined) return undefined;
-    if (name !== this.stream.name) return `its subject belongs to the stream "${name}" now`;
-    if (!isSameTime(info.created, this.stream.created)) return 'its stream was deleted';
-    const isSetBack = info.state.last_seq < this.last.sequence || (await this.hasAnotherEvent(name));
-    return isSetBack ? 'its stream was restored from an older copy' : undefined;
-  }
-
-  /** Whether a changed stream is an earlier state of the followed one, rather than a new stream. */
-  isOlderCopy({ config, created }: StreamInfo): boolean {
-    return this.stream?.name === config.name && isSameTime(created, this.stream.created);
-  }
-
   /**
-   * Whether a consumer has survived while its stream lost events. It would skip new events until the stream grows past
-   * its last delivered sequence.
+   * How a stream differs from the followed one; `undefined` if it is the same, or if none is followed. The stored events
+   * decide, and creation times count only if the last event cannot be compared.
+   * @param last - `lastEvent` from before the stream was read, since a later event would appear to be lost
    */
-  isAhead({ state }: StreamInfo, consumer: ConsumerInfo, change: string | undefined): boolean {
-    const { delivered, config } = consumer;
-    const { stream_seq: position } = delivered;
-    if (change !== undefined && this.isFollowed(consumer) && position >= this.last.sequence) return true;
-    // Only an operator, or a migration whose copy lags, starts a consumer beyond the end. A service never does.
-    const isOfService =
-      config.metadata?.[consumerMetadata.client] !== undefined && config.metadata[stageKey] === undefined;
-    if (position > state.last_seq) return isOfService || position >= (config.opt_start_seq ?? 0);
-    // The stream has since grown past that sequence. The server counts the new events as pending, but would skip them.
-    const maxUnsent = state.last_seq - position;
-    return isOfService && delivered.last_active === undefined && consumer.num_pending > maxUnsent;
+  async findChange(
+    stream: StreamInfo,
+    consumer: ConsumerInfo | undefined,
+    last: Mark,
+  ): Promise<StreamChange | undefined> {
+    if (this.stream === undefined) return undefined;
+    if (stream.config.name !== this.stream.config.name) return { kind: 'moved' };
+    const isOldStream = existedAt(this.stream, stream);
+    const event = await this.checkEvent(stream, last);
+    if (event === 'lost') return { kind: isOldStream ? 'restored' : 'recreated', lostSequence: last.sequence };
+    // A consumer does not outlive its stream.
+    if (event === 'stored' || isOldStream || isSameConsumer(this.consumer, consumer)) return undefined;
+    return { kind: 'recreated' };
   }
 
   /** Records the stream and consumer that the subscription reads from now. */
   follow(
-    { config, created }: StreamInfo,
+    stream: StreamInfo,
     consumer: ConsumerInfo,
     { isMadeHere, isReading, isSameStream }: FollowOptions & { readonly isSameStream: boolean },
   ): void {
@@ -124,10 +130,12 @@ export class StreamPosition {
     const { stream_seq: position, consumer_seq: sentCount } = consumer.delivered;
     if (!continues) this.sentAgainTo = 0;
     else if (position < before && (isMadeHere || !isReading)) this.sentAgainTo = Math.max(before, this.sentAgainTo);
-    this.stream = { name: config.name, created };
-    this.consumerCreated = consumer.created;
-    const handledTo = consumer.ack_floor?.stream_seq ?? 0;
+    this.stream = stream;
+    this.consumer = consumer;
     const isKept = isSameStream && continues;
+    const ackFloor = isKept ? consumer.ack_floor?.stream_seq : getAckFloor(consumer);
+    // An operator may start a consumer beyond the end, which must not look like a loss at the next check.
+    const handledTo = Math.min(ackFloor ?? 0, stream.state.last_seq);
     if (isMadeHere) this.servedTo = [this.handledTo];
     // Other members of the group may have handled more.
     if (!isKept || handledTo > before) this.last = { sequence: handledTo, timestampNs: 0 };
@@ -139,7 +147,7 @@ export class StreamPosition {
   async loadTimestamp(which: EventSelector = { seq: this.last.sequence }): Promise<void> {
     const { stream, last } = this;
     if (stream === undefined || last.sequence === 0 || last.timestampNs > 0) return;
-    const timestampNs = await this.getStoredTimeNs(stream.name, which).catch(() => undefined);
+    const timestampNs = await this.getStoredTimeNs(stream.config.name, which).catch(() => undefined);
     if (timestampNs === undefined) return;
     const known = { ...last, timestampNs };
     this.servedTo = this.servedTo.map((mark) => (mark === last ? known : mark));
@@ -152,8 +160,8 @@ export class StreamPosition {
    * which none was received.
    */
   async lastLeftAtMs(which: EventSelector): Promise<number> {
-    const found = this.stream === undefined ? undefined : await this.storedAtMs(this.stream.name, which);
-    return found ?? this.lastStoredAtMs ?? Date.parse(this.consumerCreated ?? '');
+    const found = this.stream === undefined ? undefined : await this.storedAtMs(this.stream.config.name, which);
+    return found ?? this.lastStoredAtMs ?? Date.parse(this.consumer?.created ?? '');
   }
 
   /** When an event was stored; `undefined` if there is none, or if the user lacks the permission. */
@@ -162,12 +170,15 @@ export class StreamPosition {
     return timestampNs === undefined ? undefined : timestampNs / nsPerMs;
   }
 
-  /** A restored stream may have grown again, and have another event at the last received sequence. */
-  private async hasAnotherEvent(stream: string): Promise<boolean> {
-    const { sequence, timestampNs } = this.last;
-    if (timestampNs === 0) return false;
-    const found = await this.getStoredTimeNs(stream, { seq: sequence });
-    return found !== undefined && Math.abs(found - timestampNs) > nsPerMs;
+  /** `unknown` if the event's time is not known, if it was removed, or if the user may not read it. */
+  private async checkEvent(
+    { config, state }: StreamInfo,
+    { sequence, timestampNs }: Mark,
+  ): Promise<'stored' | 'lost' | 'unknown'> {
+    if (state.last_seq < sequence) return 'lost';
+    const storedNs = timestampNs === 0 ? undefined : await this.getStoredTimeNs(config.name, { seq: sequence });
+    if (storedNs === undefined) return 'unknown';
+    return Math.abs(storedNs - timestampNs) > maxDecodingErrorNs ? 'lost' : 'stored';
   }
 
   /** `undefined` if the event was deleted, or if the user lacks the permission. */
@@ -183,15 +194,12 @@ export class StreamPosition {
     }
   }
 
-  private isFollowed({ created }: ConsumerInfo): boolean {
-    return this.consumerCreated !== undefined && isSameTime(created, this.consumerCreated);
-  }
-
   /** Whether a consumer is the previous one, or was created by another member of the group to continue it. */
   private isContinuation(consumer: ConsumerInfo): boolean {
     const { config, delivered } = consumer;
     const madeAfter = config.metadata?.[consumerMetadata.after];
-    if (!this.isFollowed(consumer)) return madeAfter !== undefined && isSameTime(madeAfter, this.consumerCreated ?? '');
+    if (!isSameConsumer(this.consumer, consumer))
+      return madeAfter !== undefined && isSameTime(madeAfter, this.consumer?.created ?? '');
     // A killed server loses only its most recent deliveries.
     const isAsBefore = delivered.consumer_seq > 0 || this.last === this.followedFrom;
     return isAsBefore && delivered.stream_seq >= this.handledTo.sequence;

@@ -10,6 +10,13 @@ it.each([
   ['has neither TTLs nor limits', { allow_msg_ttl: false }, {}, 11, true],
   ['has no TTLs and is younger than max_age', { allow_msg_ttl: false, max_age: 20 * hourNs }, {}, 11, true],
   ['has no TTLs and is older than max_age', { allow_msg_ttl: false, max_age: 10 * hourNs }, {}, 11, false],
+  [
+    'has events from before its creation time',
+    { allow_msg_ttl: false, max_age: 20 * hourNs },
+    { first_ts: at(-7) },
+    11,
+    false,
+  ],
   ['is a nearly empty work queue', { retention: 'workqueue', max_bytes: 1e8 }, {}, 11, true],
   ['rejects new events when it is full', { max_msgs: 10, discard: 'new' }, {}, 11, true],
   ['is at max_msgs', { max_msgs: 10 }, {}, 11, false],

@@ -6,6 +6,7 @@ import { SkippedEvents } from '../../../../../lib/drivers/jetstream/reading/skip
 
 const toConsumer = (sequence: number, deliveries: number, pending = 0) =>
   ({
+    config: {},
     created: new Date(0).toISOString(),
     ts: new Date(0).toISOString(),
     delivered: { stream_seq: sequence, consumer_seq: deliveries },

@@ -1,5 +1,7 @@
+import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import { AckSubject } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import type { JetStreamMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import { StreamPosition } from '../../../../../lib/drivers/jetstream/reading/stream-position.js';
 
@@ -44,6 +46,7 @@ function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
   for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
   return {
     memory,
+    findChange: async (found: StreamInfo) => (await memory.findChange(found, undefined, memory.lastEvent))?.kind,
     /** Whether an event that was handled before is handled again after a new connection. */
     handlesAgain: (found: ConsumerInfo, sent: JetStreamMessage, isSameStream = true) => {
       memory.follow(stream(sequence), found, { ...reading, isSameStream });
@@ -78,19 +81,11 @@ describe("a subscription's record of handled events", () => {
   });
 
   it('detects a rewound stream by its length, or by the timestamp of its last event', async () => {
-    await expect(memoryAt(20).memory.whatChanged(stream(25))).resolves.toBeUndefined();
-    await expect(memoryAt(20).memory.whatChanged(stream(3))).resolves.toMatch(/older copy/);
-    const { memory } = memoryAt(20, (sequence) => storedAt(sequence + 100));
-    await expect(memory.whatChanged(stream(25))).resolves.toMatch(/older copy/);
-    await expect(memory.whatChanged(stream(25, { created: later }))).resolves.toMatch(/deleted/);
-  });
-
-  it('detects a consumer that has survived a loss of events', () => {
-    const { memory } = memoryAt(20);
-    expect(memory.isAhead(stream(3), consumer({ sent: 20 }), undefined)).toBe(true);
-    expect(memory.isAhead(stream(25), consumer({ sent: 20 }), 'set back')).toBe(true);
-    expect(memory.isAhead(stream(25), consumer({ sent: 3 }), 'set back')).toBe(false);
-    expect(memory.isAhead(stream(20), consumer({ sent: 20 }), undefined)).toBe(false);
+    await expect(memoryAt(20).findChange(stream(25))).resolves.toBeUndefined();
+    await expect(memoryAt(20).findChange(stream(3))).resolves.toBe('restored');
+    const { findChange } = memoryAt(20, (sequence) => storedAt(sequence + 100));
+    await expect(findChange(stream(25))).resolves.toBe('restored');
+    await expect(findChange(stream(25, { created: later }))).resolves.toBe('recreated');
   });
 
   it('advances past events that other group members have handled', async () => {
@@ -100,4 +95,33 @@ describe("a subscription's record of handled events", () => {
     for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
     expect(memory.handledTo).toEqual({ sequence: 20, timestampNs: storedAt(20).getTime() * 1e6 });
   });
+});
+
+describe('the time of an event, decoded from its ack subject and from the API', () => {
+  // Rounding matters only within a few hundred nanoseconds of a full millisecond.
+  const times = fc
+    .tuple(
+      fc.integer({ min: Date.UTC(2020, 0), max: Date.UTC(2200, 0) }),
+      fc.oneof(fc.integer({ min: -300, max: 300 }), fc.nat(999_999)),
+    )
+    .map(([ms, ns]) => BigInt(ms) * 1_000_000n + BigInt(ns));
+
+  function findChange(deliveredNs: bigint, storedNs: bigint) {
+    const subject = new AckSubject();
+    const bytes = Buffer.from(`$JS.ACK.SHOP.mail.1.1.1.${deliveredNs}.0`);
+    subject.read(bytes, 0, bytes.length);
+    const time = new Date(Number(storedNs / 1_000_000n)).toISOString().replace('Z', `${String(storedNs).slice(-6)}Z`);
+    const position = new StreamPosition({ getEvent: () => Promise.resolve({ message: { time } }) } as never);
+    position.follow(stream(0), consumer({ sent: 0 }), { isMadeHere: true, isReading: false, isSameStream: false });
+    return position.findChange(stream(1), undefined, subject);
+  }
+
+  it('never makes the same event look like a restore', () =>
+    fc.assert(
+      fc.asyncProperty(times, async (ns) => (await findChange(ns, ns)) === undefined),
+      { numRuns: 2_000 },
+    ));
+
+  it('shows a restore if the stored event is 4 ms newer', () =>
+    fc.assert(fc.asyncProperty(times, async (ns) => (await findChange(ns, ns + 4_000_000n))?.kind === 'restored')));
 });
