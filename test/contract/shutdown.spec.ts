@@ -127,6 +127,32 @@ contract('shutdown', (t) => {
     );
   });
 
+  it('with onDelivery, leaves the events that have not started to the next instance, in order', async () => {
+    const subject = fresh('orders');
+    const seen = new Recorder<number>();
+    const mayEnd = latch();
+    const options = {
+      ...durableQueue(fresh('orders')),
+      ackMode: 'onDelivery',
+      concurrency: 1,
+      maxInFlight: 4,
+    } as const;
+    const handle: Handle = async (id: number, context) => {
+      seen.add(id, context);
+      // The first run is slow enough that the second needs a ping.
+      await (id === 0 ? quietFor(50) : mayEnd.promise);
+    };
+    const app = await t.app({ controllers: [listenerFor(subject, options, handle)] });
+    await emitAll(await t.client(), subject, upTo(20));
+    await eventually(() => expect([seen.count, app.server.load()[0]?.waiting]).toEqual([2, 4]));
+    const closed = app.server.close();
+    mayEnd.open();
+    await closed;
+    expect(seen.count).toBe(2);
+    await t.app({ controllers: [listenerFor(subject, options, handle)] });
+    await t.eventually(() => expect(seen.data).toEqual(upTo(20)));
+  });
+
   it('calls an overridden close() before the drain, in a hybrid app too', async () => {
     const subject = fresh('orders');
     const [started, aborted] = [latch(), latch()];

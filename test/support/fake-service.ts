@@ -31,11 +31,12 @@ export async function startService(
   handle: (id: number, context: StanContext) => unknown,
   options: StanSubscriptionOptions = {},
   driverFeatures = {},
+  drainTimeoutMs = 1,
 ) {
   const driver = Object.assign(new FakeDriver({ acksAtOnce: true }), driverFeatures);
   driver.hasEvents = false;
   const subscription = { queueGroup: 'orders', durableName: 'orders', maxInFlight: 3, ackWaitMs, ...options };
-  const connection = { clusterId: 'shop', clientId: 'orders-0', control: 'orders:control', drainTimeoutMs: 1 };
+  const connection = { clusterId: 'shop', clientId: 'orders-0', control: 'orders:control', drainTimeoutMs };
   const server = new ServerStan({ ...connection, subscription }, () => driver);
   server.addHandler('ticket', async (id: number, context: StanContext) => handle(id, context), true);
   await server.listen(() => undefined);

@@ -3,6 +3,7 @@ import type { StanError } from '../errors/base.js';
 import { longRunMs } from '../instances/activity.js';
 import type { LongRun } from '../instances/activity.js';
 import type { RunningEvent } from '../instances/instance-query.js';
+import { acksOnArrival, acksOnStart } from '../options/ack-mode.js';
 import type { StartAt } from '../options/subscription.js';
 import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { realTimeOf } from '../util/clock.js';
@@ -247,11 +248,14 @@ export class DeliveryPipeline {
   /** Call it when a lost connection is back. */
   reconnected(): void {
     this.extendable?.onReconnect();
+    this.scheduler.ackOnStart?.onReconnect();
   }
 
-  /** Another member has the running events too, so they must not be retried here. */
+  /** Another member has the running events too, so they must not be retried here. Nor may a waiting one be acked on start. */
   takenOver(): void {
-    for (const { event } of this.runner.running.keys()) event.endAckWait(this.setup.clock.nowMs());
+    const nowMs = this.setup.clock.nowMs();
+    for (const { event } of this.runner.running.keys()) event.endAckWait(nowMs);
+    if (acksOnStart(this.setup.options)) for (const event of this.table.listHere()) event.endAckWait(nowMs);
   }
 
   /** Like `pause()`, but permanent. Parked and replayed events stay at their source. */
@@ -304,13 +308,14 @@ export class DeliveryPipeline {
 
   private admit(message: DriverMessage): void {
     const { duplicates, table } = this;
-    const isAcked = this.setup.options.ackMode === 'onDelivery';
+    const isAcked = acksOnArrival(this.setup.options);
     const known = isAcked ? undefined : table.find(message);
-    if (known?.isHere === true) {
+    if (known?.isHere === true && known.source.kind === 'delivered') {
       const reason = known.state === 'running' ? 'running' : 'waiting';
       duplicates.arrived(message, known.isSettled());
       const nowMs = this.monitor.arrivalMs();
       const leftMs = known.ackWaitLeftMs(nowMs);
+      this.fixed?.recordRenewal(message, leftMs);
       known.renew(message, nowMs);
       this.skip(message, reason);
       if (reason === 'running') this.monitor.redelivered(known, leftMs);

@@ -49,6 +49,10 @@ export interface DeliveryPipelineSetup {
   readonly getPeers?: () => GroupPeers | undefined;
   /** See `DriverSubscription`. */
   readonly hasWaitingMember?: () => Promise<boolean> | undefined;
+  /** See `DriverSubscription`. Without it, the connection counts as reliable. */
+  readonly ping?: (message: DriverMessage) => Promise<boolean>;
+  /** See `Driver.isReady()`. */
+  readonly isConnected?: () => boolean;
   /** Called when `DeliveryPipeline.demand()` may have grown. */
   readonly onDemand?: () => void;
   /** Must not throw. */

@@ -1,6 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { StoredRetry } from '../driver/waiting-stream.js';
 import type { FailureTally } from './failures/outage-detector.js';
+import { ackedOnArrival } from './sources.js';
 import type { PendingMessage, Source } from './sources.js';
 
 /**
@@ -60,6 +61,15 @@ export class TrackedEvent implements PendingMessage {
 
   get ackDeadlineMs(): number {
     return this.ackWaitFromMs + this.owner.ackWaitMs;
+  }
+
+  /**
+   * How late its redelivery may be. Each resumption of a durable adds an ack wait; their number is unknown, since the server
+   * counts other redeliveries too.
+   */
+  get postponementMs(): number {
+    if (this.latest.isResumed !== true) return 0;
+    return this.owner.ackWaitMs * (this.latest.redeliveryCount > 1 ? 2 : 1);
   }
 
   /** When its last hold ended, or will end. */
@@ -261,6 +271,15 @@ export class TrackedEvent implements PendingMessage {
     if (this.isHere || this.settled) return;
     const { subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery } = this.latest;
     this.latest = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery };
+  }
+
+  /** Acks it ahead of its run. Returns false if its session has ended, since the server then redelivers it. */
+  ackBeforeRun(): boolean {
+    if (!this.latest.ack()) return false;
+    this.settled = true;
+    this.owner.onAcked(this, true);
+    this.from = ackedOnArrival;
+    return true;
   }
 
   /**

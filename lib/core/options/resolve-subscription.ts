@@ -153,7 +153,7 @@ export function assertConsistent(options: ResolvedSubscriptionOptions, { owner }
   assertBackoffOptions(options, owner);
   if (ackMode === 'onDelivery') assertNoFailureOptions(options, owner);
   if (ackMode === 'onDelivery' && options.rateLimit !== undefined) {
-    const conflict = describeOnDelivery('does not limit how many events wait in memory');
+    const conflict = describeOnDelivery('does not always limit how many events wait in memory');
     throw new InvalidOptionError('rateLimit', 'false', options.rateLimit, { owner, conflict });
   }
   assertExactlyOnceOptions(options, owner);

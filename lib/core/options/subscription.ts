@@ -26,7 +26,7 @@ export const durableQueueNameExpected = 'a name without ":", not empty';
 /** The values of {@link AckMode}. @publicApi */
 export const ackModes = ['afterHandler', 'manual', 'onDelivery'] as const;
 
-/** When an event is acked: after its handler has succeeded, by `context.ack()`, or on arrival. @publicApi */
+/** When an event is acked: after its handler has succeeded, by `context.ack()`, or before its run. @publicApi */
 export type AckMode = (typeof ackModes)[number];
 
 /** The values of {@link UndecodablePolicy}. @publicApi */
@@ -163,8 +163,8 @@ export class StanSubscriptionOptions {
   readonly startAt?: StartAt = 'new';
   /**
    * When an event is acked: `'afterHandler'`, when the handler has finished; `'manual'`, by `context.ack()`; or
-   * `'onDelivery'`, on arrival, so that a failure loses the event. `'onDelivery'` excludes `retry`, `maxDeliveries` and
-   * `deadLetter`.
+   * `'onDelivery'`, when its run starts (without a durable, on arrival), so that a failure loses the event. `'onDelivery'`
+   * excludes `retry`, `maxDeliveries` and `deadLetter`.
    * Source: node-nats-streaming 0.3.2 lib/stan.js (setManualAckMode).
    * @defaultValue 'afterHandler'
    */

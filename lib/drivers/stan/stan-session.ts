@@ -224,6 +224,17 @@ export class StanSession {
     return nats === undefined || nats.closed ? undefined : this.commands;
   }
 
+  /** Resolves with whether the server replies, and still knows this client. */
+  async ping(): Promise<boolean> {
+    const target = this.pingTarget();
+    if (!this.isReady() || target?.nats.closed === true) return false;
+    if (target === undefined) return true;
+    const { nats, subject, body } = target;
+    return new Promise((resolve) => {
+      nats.requestOne(subject, body, {}, this.options.connectTimeoutMs, (reply) => resolve(reply === ''));
+    });
+  }
+
   /** Pings now instead of at the next interval. */
   checkServer(): void {
     this.pings?.ping();

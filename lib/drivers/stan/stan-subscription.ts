@@ -83,6 +83,10 @@ export class StanSubscription implements DriverSubscription {
     return done;
   }
 
+  async ping(): Promise<boolean> {
+    return (await this.attachment?.session.ping()) === true;
+  }
+
   close(): Promise<void> {
     this.closing ??= this.detach().then((problem) => this.onClosed(this, problem));
     return this.closing;

@@ -76,7 +76,8 @@ export class HandlerFactory {
     }, options);
     this.waiting = new WaitingStreams(context, problems);
     context.driver.on(({ type }) => {
-      if (type === 'transportRestored') for (const { pipeline } of this.handlers.values()) pipeline.reconnected();
+      if (type === 'transportRestored' || type === 'sessionRestored')
+        for (const { pipeline } of this.handlers.values()) pipeline.reconnected();
     });
     if (options.telemetry !== undefined)
       this.telemetry = new SafeTelemetry(options.telemetry, (error) => events.log.failed('the telemetry', error));

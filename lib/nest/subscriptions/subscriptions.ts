@@ -41,7 +41,7 @@ import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
 import { describeActivity, describeInstance } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
-import { toProblemOwner } from './handler-subscription.js';
+import { manualAckGraceMs, toProblemOwner } from './handler-subscription.js';
 import type { HandlerSubscription } from './handler-subscription.js';
 import type { HandlerLoad, ServerContext, SubscriptionState } from './handler-subscription.js';
 import { Pauses } from './pauses.js';
@@ -248,7 +248,7 @@ export class Subscriptions {
     this.ledgers.leave();
     this.factory.close();
     this.publisher.close();
-    for (const { pipeline } of this.open) pipeline.close();
+    for (const subscription of this.open) subscription.close();
     await this.driver.close(this.drained?.hasTimedOut === true ? forcedCloseTimeoutMs : undefined);
     recordServerStop((this.drained?.tookMs ?? 0) + systemClock.nowMs() - startedAtMs);
   }
@@ -420,6 +420,12 @@ export class Subscriptions {
     // Not awaited, so that an unresponsive server does not delay the lifecycle hooks.
     for (const subscription of subscriptions) void subscription.closeWhenAcked(limit);
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
+    // A test harness closes at once, also with events that a test has left unacked.
+    if (!hasTimedOut && this.context.clock.realTime === undefined) {
+      const leftMs = Math.max(0, startedAtMs + drainTimeoutMs - systemClock.nowMs());
+      const acked = Promise.all([...subscriptions].map(({ pipeline }) => pipeline.whenAcked()));
+      await isDoneWithin(Math.min(manualAckGraceMs, leftMs), acked);
+    }
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     if (!hasTimedOut) return;
     const timeout = new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount());

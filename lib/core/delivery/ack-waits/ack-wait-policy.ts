@@ -11,6 +11,7 @@
  *
  * Each subscription has one policy: `ExtendableAckWait` on JetStream, and `FixedAckWait` on STAN.
  */
+import { acksOnStart } from '../../options/ack-mode.js';
 import { isSharedGroup } from '../../options/shared-group.js';
 import { getConfiguredAckWaitMs } from '../../options/timeout.js';
 import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
@@ -30,6 +31,8 @@ export abstract class AckWaitPolicy {
 
   /** Whether a queued event may start now. */
   mayStart(event: TrackedEvent, nowMs: number): boolean {
+    // No other instance can have it, and its redelivery is skipped as handled.
+    if (!this.isShared && acksOnStart(this.setup.options)) return true;
     return event.ackWaitLeftMs(nowMs) > this.getRequiredMs(event, nowMs) && !this.isRetired(event);
   }
 

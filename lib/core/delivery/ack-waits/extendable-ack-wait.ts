@@ -1,5 +1,6 @@
 import type { DriverMessage, ReleasedEvent } from '../../driver/driver.js';
 import type { LimitChain } from '../../limits/limit-chain.js';
+import { acksOnStart } from '../../options/ack-mode.js';
 import { isOneAtATimeMember } from '../../options/shared-group.js';
 import { PeriodicTask } from '../../util/periodic-task.js';
 import { AckWaitPolicy } from './ack-wait-policy.js';
@@ -20,7 +21,10 @@ import type { TrackedEvent } from '../tracked-event.js';
  * - Events that were fetched only to be sorted are released in the same way, as soon as another instance waits for work.
  */
 export class ExtendableAckWait extends AckWaitPolicy {
-  /** A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. */
+  /**
+   * A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. Events
+   * that are acked on start are extended only while they wait, which keeps their order.
+   */
   private readonly keepsRuns: boolean;
   private readonly extensions: PeriodicTask;
   private readonly surplusChecks: PeriodicTask;
@@ -37,7 +41,8 @@ export class ExtendableAckWait extends AckWaitPolicy {
     super(setup);
     const { options, clock, allowsLongRuns = false, isCronJob = false } = setup;
     const { timeoutMs, backoffMs, singleActive, ackWaitMs } = options;
-    this.keepsRuns = allowsLongRuns || isCronJob || (timeoutMs ?? backoffMs ?? singleActive) !== undefined;
+    this.keepsRuns =
+      allowsLongRuns || isCronJob || acksOnStart(options) || (timeoutMs ?? backoffMs ?? singleActive) !== undefined;
     const isPunctual = timeoutMs !== undefined;
     const intervalMs = Math.min(ackWaitMs / extensionsPerAckWait, isPunctual ? maxIntervalMs : Infinity);
     this.extensions = new PeriodicTask({ clock, intervalMs, isPunctual, run: () => this.extendAll() });
@@ -150,6 +155,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     const { ackWaitMs, singleActive } = this.setup.options;
     // The next pinned member starts when the ack wait ends. If extensions have failed for this long, the pin may be lost.
     if (singleActive === true) return ackWaitMs / extensionsPerAckWait;
+    if (acksOnStart(this.setup.options)) return this.marginMs;
     const isExtended = this.isExtending() && !this.unextended.has(event);
     // The in-progress ack of `restartAckWait()` has to reach the server in time.
     return !this.isShared || isExtended || this.isTimelyRetry(event, nowMs) ? 0 : this.marginMs;
@@ -171,7 +177,10 @@ export class ExtendableAckWait extends AckWaitPolicy {
       const { pending } = event;
       // Once its ack wait is over, another member may have the event.
       if (pending === undefined || pending.ackDeadlineMs <= nowMs || this.unextended.has(event)) continue;
-      void pending.message.extend?.().then((isExtended) => isExtended && pending.extended(nowMs));
+      void pending.message.extend?.().then((isExtended) => {
+        // A late confirmation does not show that the in-progress ack arrived in time.
+        if (isExtended && (!acksOnStart(this.setup.options) || this.isHeld(event))) pending.extended(nowMs);
+      });
     }
   }
 

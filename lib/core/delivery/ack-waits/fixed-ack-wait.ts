@@ -1,4 +1,6 @@
+import type { DriverMessage } from '../../driver/driver.js';
 import type { ClaimOutcome } from '../../instances/event-claims.js';
+import { acksOnStart } from '../../options/ack-mode.js';
 import { AckWaitPolicy } from './ack-wait-policy.js';
 import type { Redelivery } from './ack-wait-policy.js';
 import type { TrackedEvent } from '../tracked-event.js';
@@ -14,6 +16,8 @@ export class FixedAckWait extends AckWaitPolicy {
   private slowestRunMs = 0;
   private areClaimsIgnored = false;
   private readonly claimedUntilMs = new WeakMap<TrackedEvent, number>();
+  /** The redeliveries that came too soon to have been with another member, and so have their whole ack wait. */
+  private readonly directRenewals = new WeakSet<DriverMessage>();
 
   isExtending(): boolean {
     return false;
@@ -47,6 +51,11 @@ export class FixedAckWait extends AckWaitPolicy {
     this.areClaimsIgnored = areIgnored;
   }
 
+  /** @param leftMs - what was left of the previous ack wait when this redelivery arrived */
+  recordRenewal(message: DriverMessage, leftMs: number): void {
+    if (leftMs > -handoverDelayMs) this.directRenewals.add(message);
+  }
+
   /** Call it when a queued event starts. */
   claimIfLate(event: TrackedEvent, nowMs: number): void {
     const { claims } = this.setup;
@@ -78,6 +87,12 @@ export class FixedAckWait extends AckWaitPolicy {
     const { options, claims } = this.setup;
     if (!this.isShared || this.isTimelyRetry(event, nowMs)) return event.tries > 0 ? this.timeoutMs : 0;
     const lostMs = getLostMs(event);
+    // Only the ack has to be in time, however long the run takes.
+    if (acksOnStart(options))
+      return Math.min(
+        this.marginMs + (this.directRenewals.has(event.message) ? 0 : lostMs),
+        options.ackWaitMs - this.marginMs,
+      );
     // Older releases and disconnected members miss a claim, so an ordinary run should not depend on it.
     if (event.tries === 0 && claims !== undefined && !this.areClaimsIgnored)
       return Math.min(this.slowestRunMs + lostMs, this.timeoutMs) + this.marginMs;
@@ -102,6 +117,9 @@ function getLostMs({ pending }: TrackedEvent): number {
 
 /** STAN starts the ack wait of an event from a leaving member 1.1 s before it redelivers the event [STAN-QUEUE-3]. */
 const lostInHandoverMs = 1_250;
+
+/** The time between a member's leaving and that redelivery. */
+const handoverDelayMs = 100;
 
 /** A slow run counts half as much 23 runs later. */
 const decayPerRun = 0.97;

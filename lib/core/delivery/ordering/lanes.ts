@@ -186,7 +186,7 @@ export class Lanes {
     const { clock, ackWaitMs, isSharedGroup } = this.setup;
     const { event } = entry;
     const timeoutMs = Math.min(
-      redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs) + this.getPostponementMs(event),
+      redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs) + event.postponementMs,
       maxTimerMs,
     );
     const giveUp = (): void => this.remove(event);
@@ -210,7 +210,7 @@ export class Lanes {
     const { clock, ackWaitMs, isSharedGroup, expire } = this.setup;
     const { event, lane } = entry;
     const nowMs = clock.nowMs();
-    const deadlineMs = (event.pending?.ackDeadlineMs ?? nowMs) + this.getPostponementMs(event);
+    const deadlineMs = (event.pending?.ackDeadlineMs ?? nowMs) + event.postponementMs;
     const isOvertaken =
       isSharedGroup && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
     const timeoutAtMs = deadlineMs + (isOvertaken ? Math.min(redeliveryDelayMs, ackWaitMs) : ackWaitMs);
@@ -219,12 +219,6 @@ export class Lanes {
     entry.timeoutAtMs = timeoutAtMs;
     const timeoutMs = Math.min(Math.max(0, timeoutAtMs - nowMs), maxTimerMs);
     this.giveUpAfter(entry, timeoutMs, () => (event.isHere ? expire(event) : this.remove(event)));
-  }
-
-  /** Each resumption adds an ack wait. Their number is unknown, since the server counts other redeliveries too. */
-  private getPostponementMs({ message }: TrackedEvent): number {
-    if (message.isResumed !== true) return 0;
-    return this.setup.ackWaitMs * (message.redeliveryCount > 1 ? 2 : 1);
   }
 
   private begin(event: TrackedEvent, notBeforeMs: number): void {

@@ -1,0 +1,98 @@
+import type { DriverMessage } from '../../driver/driver.js';
+import { setImmediate } from '../../util/clock.js';
+import type { ClockTimer } from '../../util/clock.js';
+import type { EventTable } from '../event-table.js';
+import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
+import type { TrackedEvent } from '../tracked-event.js';
+
+/**
+ * With `acksOnStart()`, a lost ack makes an event run again in another instance. So a queued event starts only if the server
+ * has just sent an event or replied to a ping, and its handler is called only after the ack was written to the socket.
+ *
+ * Waiting for a confirmation of the ack would not help: if none came, the event could neither run nor be dropped safely.
+ */
+export class AckOnStart {
+  private repliedAtMs = -Infinity;
+  private minRoundTripMs: number | undefined;
+  /** When the first unanswered ping was sent. Arrivals do not reset it, since a connection can fail in one direction. */
+  private silentSinceMs: number | undefined;
+  private pingTimer: ClockTimer | undefined;
+  /** The events whose ack is still buffered, in order. */
+  private readonly unflushed: TrackedEvent[] = [];
+
+  constructor(
+    private readonly setup: Pick<DeliveryPipelineSetup, 'clock' | 'options' | 'ping' | 'isConnected'>,
+    private readonly table: EventTable,
+    private readonly startReady: () => void,
+    private readonly startRun: (event: TrackedEvent) => void,
+  ) {}
+
+  /** Whether an ack would reach the server. If that is unknown, it pings, and calls `startReady` later. */
+  hasContact({ message }: TrackedEvent, lastArrivalMs: number, nowMs: number): boolean {
+    const validMs = Math.min(Math.max(freshMs, (this.minRoundTripMs ?? 0) * roundTripsPerPing), maxValidMs);
+    const isUp = this.silentSinceMs === undefined && this.setup.isConnected?.() !== false;
+    if (isUp && nowMs - Math.max(this.repliedAtMs, lastArrivalMs) <= validMs) return true;
+    if (this.pingTimer === undefined) this.ping(message, nowMs);
+    return false;
+  }
+
+  /** Runs an acked event. One that has just arrived does not wait, since a socket write for each would slow fast handlers. */
+  run(event: TrackedEvent, waitedMs: number): void {
+    if (waitedMs <= freshMs && this.unflushed.length === 0) this.startRun(event);
+    else if (this.unflushed.push(event) === 1) setImmediate(() => this.runFlushed());
+  }
+
+  /** The deliveries of a new connection were not held up in the old one. */
+  onReconnect(): void {
+    if (this.silentSinceMs !== undefined) this.silentSinceMs = this.setup.clock.nowMs();
+  }
+
+  /** An event that has arrived during a silence may have been sent at its start. */
+  private endSilence(): void {
+    const { silentSinceMs: sinceMs = Infinity } = this;
+    this.silentSinceMs = undefined;
+    if (this.repliedAtMs - sinceMs < pingIntervalMs * 2) return;
+    for (const event of this.table.listHere()) event.endAckWait(sinceMs + this.setup.options.ackWaitMs);
+  }
+
+  private runFlushed(): void {
+    const flushed = [...this.unflushed];
+    for (const event of flushed) this.startRun(event);
+    // Removed last, so that an event that a synchronous handler makes room for does not overtake the others.
+    this.unflushed.splice(0, flushed.length);
+    if (this.unflushed.length > 0) setImmediate(() => this.runFlushed());
+  }
+
+  private ping(message: DriverMessage, sentAtMs: number): void {
+    const { clock, ping } = this.setup;
+    this.silentSinceMs ??= sentAtMs;
+    this.pingTimer = clock.startTimer(pingIntervalMs, () => {
+      this.checkAgain();
+      // No event waits any more, so no further ping would end the silence.
+      if (this.pingTimer === undefined) this.silentSinceMs = undefined;
+    });
+    this.pingTimer.unref();
+    void ping?.(message).then((hasReplied) => {
+      if (!hasReplied) return;
+      this.repliedAtMs = clock.nowMs();
+      this.endSilence();
+      this.minRoundTripMs = Math.min(this.minRoundTripMs ?? Infinity, this.repliedAtMs - sentAtMs);
+      this.checkAgain();
+    });
+  }
+
+  private checkAgain(): void {
+    this.pingTimer?.cancel();
+    this.pingTimer = undefined;
+    this.startReady();
+  }
+}
+
+/** An arrival or a reply counts as "just now" for this long. */
+const freshMs = 10;
+
+/** On a slow network it counts for longer, or a fast handler would spend most of its time waiting for pings. */
+const roundTripsPerPing = 5;
+const maxValidMs = 250;
+
+const pingIntervalMs = 250;

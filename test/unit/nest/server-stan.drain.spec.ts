@@ -1,0 +1,52 @@
+import { describe, expect, it, vi } from 'vitest';
+
+import type { StanContext } from '../../../lib/index.js';
+import { settled } from '../../support/fake-clock.js';
+import { startService, useFakeTimeAndLog } from '../../support/fake-service.js';
+
+const { lines } = useFakeTimeAndLog();
+
+describe('a drain with an outstanding manual ack', () => {
+  async function startDrain(drainTimeoutMs: number) {
+    const contexts: StanContext[] = [];
+    const keep = (_id: number, context: StanContext) => void contexts.push(context);
+    const { server, deliver, messages } = await startService(keep, { ackMode: 'manual' }, {}, drainTimeoutMs);
+    await deliver([1]);
+    let isClosed = false;
+    void server.close().then(() => (isClosed = true));
+    await settled();
+    const isClosedAfter = async (ms: number) => {
+      vi.advanceTimersByTime(ms);
+      await settled();
+      return isClosed;
+    };
+    return { contexts, messages, isClosedAfter };
+  }
+
+  it('ends as soon as the ack is sent', async () => {
+    const { contexts, messages, isClosedAfter } = await startDrain(10_000);
+    expect(await isClosedAfter(700)).toBe(false);
+    contexts[0].ack();
+    expect([await isClosedAfter(0), messages.get(1)?.acks]).toEqual([true, 1]);
+  });
+
+  it.each([
+    [1_000, 10_000],
+    [900, 900],
+  ])('ends without a warning after %i ms if drainTimeoutMs is %i', async (graceMs, drainTimeoutMs) => {
+    const { isClosedAfter } = await startDrain(drainTimeoutMs);
+    expect([await isClosedAfter(graceMs - 1), await isClosedAfter(1)]).toEqual([false, true]);
+    expect(lines).not.toContainEqual(expect.stringContaining('not drained'));
+  });
+});
+
+it.each([
+  ['counts the dropped events if there is no durable', false, [expect.stringContaining('2 events of "ticket"')]],
+  ['drops no event of a durable', 'orders', []],
+] as const)('with onDelivery, a drain that times out %s', async (_title, durableName, expected) => {
+  const hang = () => new Promise(() => undefined);
+  const { server, deliver } = await startService(hang, { ackMode: 'onDelivery', concurrency: 1, durableName });
+  await deliver([1, 2, 3]);
+  await server.close();
+  expect(lines.filter((line) => line.includes('dropped'))).toEqual(expected);
+});
