@@ -50,6 +50,17 @@ const handlers = {
   'one lane': { options: { lane: () => 'all' }, orderBy: () => 'all' },
   'three lanes': { options: { lane: getCustomer }, orderBy: getCustomer },
   'manual ack': { options: { concurrency: 1, ackMode: 'manual' }, orderBy: () => 'all' },
+  onDelivery: { options: { ackMode: 'onDelivery', maxInFlight: 8 }, only: /no timeout/ },
+  'onDelivery and concurrency 1': {
+    options: { ackMode: 'onDelivery', concurrency: 1 },
+    orderBy: () => 'all',
+    only: /no timeout|latency/,
+  },
+  'onDelivery and three lanes': {
+    options: { ackMode: 'onDelivery', lane: getCustomer },
+    orderBy: getCustomer,
+    only: /no timeout|latency/,
+  },
   retry: { options: { concurrency: 2, retry: { attempts: 3 } } },
   backoff: { options: { concurrency: 2, backoffMs: [5_000, 60_000] }, needsJetStream: true },
   perKey: { options: { perKey: { key: getCustomer, concurrency: 1 } }, needsJetStream: true },

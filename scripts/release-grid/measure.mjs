@@ -62,8 +62,9 @@ class Scenario {
     const restart = restartAtMs === undefined ? undefined : elapse(restartAtMs).then(() => this.restart());
     let failedHealthChecks = await this.watchHealth(maxWorkMs, () => this.succeeded.size === count);
     await Promise.all([deploy, restart]);
-    // The last acks are not idle traffic.
-    await elapse(healthIntervalMs);
+    // The last acks are not idle traffic. Nor are the checks that follow the last delivery, which comes long before the last
+    // run if a release acks on arrival.
+    await elapse(this.cell.options.ackMode === 'onDelivery' ? 65_000 : healthIntervalMs);
     this.bytes = 0;
     failedHealthChecks += await this.watchHealth(idleMs, () => false);
     const idleBytes = this.bytes;
@@ -80,11 +81,26 @@ class Scenario {
     };
   }
 
-  async handle({ id }, context) {
+  async handle(data, context, hasExited) {
+    if (hasExited()) return;
+    try {
+      await this.work(data, context, hasExited);
+    } catch (error) {
+      // This mode has no retry, so a failed run finishes its event too.
+      if (this.cell.options.ackMode === 'onDelivery') {
+        this.failed.delete(data.id);
+        this.succeeded.set(data.id, Date.now());
+      }
+      throw error;
+    }
+  }
+
+  async work({ id }, context, hasExited) {
     const { runMs, slowMs, slowEvery = Infinity, failsEvery = Infinity, restartAtMs } = this.cell.workload;
     this.runCount += 1;
     const work = elapse(id % slowEvery === 0 ? slowMs : runMs);
     await (restartAtMs === undefined ? work : Promise.race([work, rejectOnAbort(context.signal)]));
+    if (hasExited()) return;
     if (id % failsEvery === 0 && !this.failed.has(id)) {
       this.failed.add(id);
       throw new Error('planned failure');
@@ -96,10 +112,18 @@ class Scenario {
   async startInstance() {
     this.startedCount += 1;
     const connection = this.createConnection(`worker-${this.startedCount}`);
-    class WorkerModule {}
+    // Its process would exit after the shutdown, and start or finish no more runs.
+    let hasExited = false;
+    class WorkerModule {
+      onApplicationShutdown() {
+        hasExited = true;
+      }
+    }
     Module({
       imports: [StanModule.forRoot({ ...connection, service: 'worker' })],
-      controllers: [createController(this.cell.options, (data, context) => this.handle(data, context))],
+      controllers: [
+        createController(this.cell.options, (data, context) => this.handle(data, context, () => hasExited)),
+      ],
     })(WorkerModule);
     const record = (text) => this.warnings.push(String(text).split('\n')[0]);
     const app = await NestFactory.createMicroservice(WorkerModule, {
