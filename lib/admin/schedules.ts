@@ -79,7 +79,7 @@ export class Schedules implements Api.StanAdminSchedules {
     const { subject } = item;
     // Read again, since waiting for the instances has taken a second.
     const channel = await requireChannel(await session.channels(), subject);
-    const own = ownSubscriptions(channel, item.service);
+    const own = findCurrentDurables(channel, item.service);
     const isWaiting = own.every(({ isOffline, pausedUntil }) => isOffline || pausedUntil !== undefined);
     if (isWaiting) warnings.push(`"${item.service}" is stopped or has paused "${subject}", so the run waits`);
     if (item.noOverlap && own.some(({ total }) => total > 0)) {
@@ -99,7 +99,7 @@ export class Schedules implements Api.StanAdminSchedules {
   ): Promise<string> {
     const { session } = this.context;
     const notEnded = `"${subject}" has noOverlap, and its previous run has not ended`;
-    const pending = ownSubscriptions(channel, service).find(({ unacked }) => unacked > 0);
+    const pending = findCurrentDurables(channel, service).find(({ unacked }) => unacked > 0);
     if (pending === undefined || activity === 'running') throw new AdminError('STAN_REJECTED', notEnded);
     const event = await this.readOldestUnacked(pending);
     const failure = failed.find(({ sequence }) => sequence === event?.sequence);
@@ -188,7 +188,8 @@ export class Schedules implements Api.StanAdminSchedules {
     const last = await this.readLast(listed);
     if (last === undefined) return undefined;
     // The positions must not be older than the event.
-    const channel = await requireChannel(await this.context.session.channels(), subject, ignoreUnavailable);
+    const latest = await requireChannel(await this.context.session.channels(), subject, ignoreUnavailable);
+    const channel = { ...latest, subscriptions: findCurrentDurables(latest, service) };
     const [event] = await new EventTracer(this.context, this.indexes, { ...setup, channel }).trace([last]);
     const { state = 'not-sent', failure } =
       event?.services.find((one) => one.service === service && one.pattern === undefined) ?? {};
@@ -197,7 +198,7 @@ export class Schedules implements Api.StanAdminSchedules {
     const { sequence, storedAt } = last;
     const run = { sequence, storedAt: storedAt.toISOString(), isManual: !isScheduledEvent(last), state, error };
     // The instances have replied before the last event was read, and a new one may have started since.
-    const wasSent = ownSubscriptions(listed, service).some(({ lastSent }) => lastSent >= sequence);
+    const wasSent = findCurrentDurables(listed, service).some(({ lastSent }) => lastSent >= sequence);
     if (activity !== 'idle' || !wasSent || (state !== 'sent' && state !== 'failing')) return run;
     const { retryInMs } = failed.find((one) => one.sequence === sequence) ?? {};
     const retryAt = retryInMs !== undefined && retryInMs > 0 && { retryAt: toIsoTime(Date.now() + retryInMs) };
@@ -217,6 +218,16 @@ interface Job {
   readonly activity: 'running' | 'idle' | 'unknown';
   /** The events that instances report as failed. */
   readonly failed: readonly FailingEvent[];
+}
+
+/**
+ * Omits the durables that a change of `durableName` has left behind. Those in use have a reader; if none has, it is the
+ * one that has got furthest.
+ */
+function findCurrentDurables(channel: ChannelInfo, service: string): SubscriptionDetails[] {
+  const durables = ownSubscriptions(channel, service);
+  const online = durables.filter(({ isOffline }) => !isOffline);
+  return online.length > 0 ? online : durables.sort((a, b) => a.behind - b.behind || a.unacked - b.unacked).slice(0, 1);
 }
 
 function getActivity(instances: readonly RunningInstance[], { service, subject }: Api.ScheduleItem): Job['activity'] {

@@ -131,6 +131,13 @@ contract(
       await t.eventually(() => runCount > 1, { timeoutMs: 15_000 });
     });
 
+    t.only('dedup', 'with noOverlap, keep running after a change of durableName', async () => {
+      const { service, runs, start } = createJob('* * * * * *', { noOverlap: true });
+      await (await start({ schedules: false })).close();
+      await start({ subscription: { ...durableQueue(service), durableName: 'restored' } });
+      await t.eventually(() => runs.length >= 2, { timeoutMs: 15_000 });
+    });
+
     it('start with noOverlap beside an inbox, and warn on STAN unless the schedule is off', async () => {
       const { start } = createJob('0 2 * * *', { noOverlap: true, inbox: { id: 'header' } });
       const countWarnings = async (options = {}) => {

@@ -1,5 +1,6 @@
 import type { Driver } from '../driver/driver.js';
 import { inTransaction } from '../exactly-once/gated-handler.js';
+import type { SubscriptionDetails } from '../reports/channel-info.js';
 import type { StanEventStore } from '../store/event-store.js';
 import type { Clock } from '../util/clock.js';
 import { encodeCronEvent, parseCronEvent } from './cron-event.js';
@@ -60,13 +61,17 @@ export class CronChannel {
     });
   }
 
-  /** A run that ended after the due time counts too, or a restart would make up a time that was skipped. */
+  /**
+   * A run that was acked after the due time counts too, or a restart would make up a time that was skipped. If the
+   * server was not timing acks at the due time, the ack may be older than it looks, so the job runs.
+   */
   private async wasBusySince(dueMs: number): Promise<boolean> {
-    const { readIdleMs, clock } = this.setup;
-    if (readIdleMs === undefined) return false;
-    const askedAtMs = clock.epochMs();
-    const idleMs = await readIdleMs();
-    return idleMs === undefined || askedAtMs - idleMs > dueMs;
+    const { readDurable, clock } = this.setup;
+    if (readDurable === undefined) return false;
+    const sinceDueMs = clock.epochMs() - dueMs;
+    const { total = 0, sinceAckMs = Infinity, acksTimedForMs = 0 } = (await readDurable()) ?? {};
+    // The server has measured both at some time during the request, so each is compared with the stricter end.
+    return total > 0 || (sinceAckMs < sinceDueMs && acksTimedForMs > clock.epochMs() - dueMs);
   }
 
   private async readLast(): Promise<ReturnType<typeof parseCronEvent> | undefined> {
@@ -127,8 +132,8 @@ export interface CronChannelSetup {
   readonly emptyAfterMs: number;
   /** Set if the broker does not deduplicate. */
   readonly store: StanEventStore | undefined;
-  /** Set with `noOverlap`. Resolves with the time since the last run ended, or `undefined` while one has not. */
-  readonly readIdleMs?: (() => Promise<number | undefined>) | undefined;
+  /** Set with `noOverlap`. The durable is shared, so it shows the runs of all instances. */
+  readonly readDurable?: (() => Promise<SubscriptionDetails | undefined>) | undefined;
   readonly warn: (text: string) => void;
   /** The clock of the due times. */
   readonly clock: Pick<Clock, 'epochMs' | 'startTimer'>;

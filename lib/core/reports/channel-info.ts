@@ -104,6 +104,8 @@ export interface SubscriptionDetails extends SubscriptionLag {
   readonly isStalled: boolean;
   /** The time since its last ack, or since it was created; JetStream only. */
   readonly sinceAckMs?: number;
+  /** For how long the server has timed its acks. An earlier ack may have the time of a restart. JetStream only. */
+  readonly acksTimedForMs?: number;
   /** How many unacked events were sent more than once; JetStream only. */
   readonly redelivered?: number;
   /** How many deliveries it has had, redeliveries included; JetStream only. */

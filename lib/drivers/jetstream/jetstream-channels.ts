@@ -315,6 +315,7 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     ...(ackFloor !== undefined && { handledUpTo: ackFloor.stream_seq }),
     isStalled: !isOffline && maxInFlight > 0 && unacked >= maxInFlight,
     sinceAckMs: getServerTimeMs(consumer) - Date.parse(ackFloor?.last_active ?? consumer.created),
+    acksTimedForMs: getServerTimeMs(consumer) - Date.parse(getAcksTimedSince(consumer)),
     redelivered: consumer.num_redelivered ?? 0,
     deliveries: consumer.delivered.consumer_seq,
     ...getStart(consumer),
@@ -331,6 +332,16 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     ],
     ...(paused && config.pause_until !== undefined && { pausedUntil: config.pause_until }),
   };
+}
+
+/**
+ * A restarted replica dates the deliveries and acks of its log to its start, before it can become the leader. Servers
+ * without `leader_since`, such as 2.10, only show the last delivery, whose time an in-progress ack also renews.
+ * Source: nats-server 2.15.2 server/jetstream_cluster.go (applyConsumerEntries), server/consumer.go (progressUpdate).
+ */
+function getAcksTimedSince({ cluster, created, delivered, ack_floor: ackFloor }: ConsumerInfo): string {
+  if (cluster?.replicas === undefined) return created;
+  return cluster.leader_since ?? delivered.last_active ?? ackFloor?.last_active ?? created;
 }
 
 /** Unknown for a consumer that continues a deleted or migrated one, which got the earlier events. */

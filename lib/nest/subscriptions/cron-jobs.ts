@@ -7,6 +7,7 @@ import { getQueriedCluster, queryInstances } from '../../core/instances/instance
 import type { JobState } from '../../core/observe/service-state.js';
 import { assertKnownNames } from '../../core/options/read-options.js';
 import { ownSubscriptions } from '../../core/reports/channel-info.js';
+import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { listReportedSchedules } from '../../core/reports/handler-timing.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
@@ -62,7 +63,7 @@ export class CronJobs {
         log,
         warn,
         store: options.connection.driver === undefined ? store : undefined,
-        readIdleMs: noOverlap ? () => this.readIdleMs(handler) : undefined,
+        readDurable: noOverlap ? () => this.readDurable(handler) : undefined,
         isPaused: () => !this.isReceiving(handler),
       });
       this.publishers.set(handler, publisher);
@@ -119,12 +120,15 @@ export class CronJobs {
     return { service, driver, emptyAfterMs, clock: clock.scheduleTime ?? clock, realTime: realTimeOf(clock) };
   }
 
-  /** The consumer is shared, so it shows the runs of all instances. */
-  private async readIdleMs({ subject, service }: SubscribableHandler): Promise<number | undefined> {
+  /** After a change of `durableName`, the service also has a durable that nobody reads. */
+  private async readDurable({
+    subject,
+    service,
+    options,
+  }: SubscribableHandler): Promise<SubscriptionDetails | undefined> {
     const channel = await this.context.driver.channels?.channel(subject);
-    const [consumer] = channel === undefined ? [] : ownSubscriptions(channel, service);
-    if (consumer === undefined) return Infinity;
-    return consumer.total > 0 ? undefined : (consumer.sinceAckMs ?? Infinity);
+    const durables = channel === undefined ? [] : ownSubscriptions(channel, service);
+    return durables.find(({ durableName }) => durableName === options.durableName);
   }
 
   /** Of two services that clash, the one that starts later finds the other. */

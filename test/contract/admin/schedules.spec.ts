@@ -60,6 +60,25 @@ contract(
       }, patiently);
     });
 
+    t.only(
+      'dedup',
+      'runs and lists a job with noOverlap by its new durable after a change of durableName',
+      async () => {
+        const { service, subject, start, admin, expectListed } = createJob({ noOverlap: true });
+        await (await start()).close();
+        const renamed = await start({ subscription: { durableName: 'restored' } });
+        await admin.schedules.run({ subject });
+        await expectListed({ lastRun: { state: 'handled' } });
+        await eventually(
+          async () => (await t.broker.facts.sequences(`${service}:cron-schedules`)).length > 0,
+          patiently,
+        );
+        await renamed.close();
+        expect(await admin.schedules.run({ subject })).toMatchObject({ done: 1 });
+        await expect(admin.schedules.run({ subject })).rejects.toThrow('its previous run has not ended');
+      },
+    );
+
     it('lists a job that is stopped or switched off, and runs it once its service is back', async () => {
       const { service, subject, job, start, admin, expectListed } = createJob();
       const first = await start();

@@ -54,7 +54,7 @@ class Service {
     skewMs = 0,
     isOff = false,
     storesList = true,
-    readIdleMs = undefined as (() => Promise<number | undefined>) | undefined,
+    readDurable = undefined as (() => Promise<object>) | undefined,
   } = {}) {
     const { clock } = this;
     const instance = { skewMs, problems: new ProblemRegistry(clock), warnings: [] as string[] };
@@ -81,7 +81,7 @@ class Service {
     stored.declare({ subject: 'jobs', expression, timeZone: 'UTC', noOverlap: false, isOff });
     const publisher = new CronPublisher({
       stored: storesList ? stored : undefined,
-      readIdleMs,
+      readDurable,
       subject: 'jobs',
       service: 'billing',
       schedule: await CronSchedule.parse({ expression, timeZone: undefined }, 'Jobs.run'),
@@ -296,16 +296,30 @@ describe('CronPublisher', () => {
   it('with noOverlap, skips a time at which a run had not ended, and a restart does not make it up', async () => {
     const service = new Service();
     let endedAtMs: number | undefined = 0;
-    const readIdleMs = async () => (endedAtMs === undefined ? undefined : service.clock.epochMs() - endedAtMs);
-    const { warnings } = await service.start({ readIdleMs });
+    const readDurable = async () =>
+      endedAtMs === undefined
+        ? { total: 1 }
+        : { total: 0, sinceAckMs: service.clock.epochMs() - endedAtMs, acksTimedForMs: 10 * minuteMs };
+    const { warnings } = await service.start({ readDurable });
     await service.clock.advance(minuteMs);
     endedAtMs = undefined;
     await service.clock.advance(minuteMs);
     endedAtMs = service.clock.epochMs();
-    await service.start({ readIdleMs });
+    await service.start({ readDurable });
     await service.clock.advance(minuteMs);
     expect(service.published).toEqual(['01:00', '03:00']);
     expect(warnings).toEqual([expect.stringMatching(/skipped the run of "jobs" at .*T00:02:00/)]);
+  });
+
+  it('with noOverlap, makes up a missed time if the server began to time acks only after it', async () => {
+    const service = new Service();
+    const readDurable = async () => ({ total: 0, sinceAckMs: 1_000, acksTimedForMs: 1_000 });
+    const { warnings } = await service.start({ readDurable });
+    service.isConnected = false;
+    await service.clock.advance(minuteMs);
+    service.isConnected = true;
+    await service.clock.advance(1_000);
+    expect([service.published, warnings]).toEqual([['01:00'], []]);
   });
 
   it('releases a connection without reading if the attempt expired while it waited', async () => {

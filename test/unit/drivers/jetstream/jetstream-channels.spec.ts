@@ -5,6 +5,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { runLag } from '../../../../lib/cli/lag.js';
 import { runDoctor } from '../../../../lib/cli/doctor/run-doctor.js';
+import { JetStreamChannels } from '../../../../lib/drivers/jetstream/jetstream-channels.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { useEventLoopTime } from '../../../support/event-loop-time.js';
 import { ScriptedNats } from '../../../support/scripted-nats.js';
@@ -123,5 +124,30 @@ describe('listing all channels', () => {
     expect(JSON.parse(doctor.out)).toContainEqual(
       expect.objectContaining({ severity: 'error', rule: 'away', finding: `no server that has ${what} is available` }),
     );
+  });
+});
+
+describe("the time of a consumer's last ack", () => {
+  const ago = (ms: number) => new Date(1_000_000 - ms).toISOString();
+  const replicas = [{ name: 'n1' }, { name: 'n2' }];
+
+  it.each([
+    ['its creation on a single server', 900, {}],
+    ['its creation if it has no replicas', 900, { cluster: { leader: 'n0' } }],
+    ['the election of its leader', 500, { cluster: { replicas, leader_since: ago(500) } }],
+    ['its last delivery if the server does not report the election', 200, { cluster: { replicas } }],
+    ['that ack if the server reports neither', 100, { cluster: { replicas }, delivered: { stream_seq: 1 } }],
+  ])('is reliable since %s', async (_title, acksTimedForMs, fields) => {
+    const consumer = {
+      ...consumerInfo('mail', 'orders'),
+      ts: ago(0),
+      created: ago(900),
+      delivered: { stream_seq: 1, last_active: ago(200) },
+      ack_floor: { stream_seq: 1, last_active: ago(100) },
+      ...fields,
+    };
+    const api = { findStream: () => streamInfo('orders'), listConsumers: () => [{ items: [consumer], missing: [] }] };
+    const channel = await new JetStreamChannels(api as never, []).channel('orders');
+    expect(channel?.subscriptions).toMatchObject([{ sinceAckMs: 100, acksTimedForMs }]);
   });
 });
