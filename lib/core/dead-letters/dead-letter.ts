@@ -16,6 +16,8 @@ export interface DeadLetter {
   readonly sequence: number;
   /** When the server stored the event, ISO 8601. */
   readonly timestamp: string;
+  /** The same in nanoseconds, as `inbox: { id: 'delivery' }` records it. Absent in dead letters of earlier releases. */
+  readonly timestampNs?: string | undefined;
   /** The number of failed deliveries. */
   readonly deliveries: number;
   /** When the event was dead-lettered, ISO 8601. */
@@ -63,6 +65,7 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
     subject: message.subject,
     sequence: message.sequence,
     timestamp: new Date(message.timestampNs / nsPerMs).toISOString(),
+    timestampNs: message.timestampNs.toFixed(0),
     deliveries,
     failedAt: new Date().toISOString(),
     error: describeWithCauses(error),
@@ -221,7 +224,7 @@ export function originalMessage(deadLetter: DeadLetter, message: DriverMessage):
   return {
     subject: deadLetter.subject,
     sequence: deadLetter.sequence,
-    timestampNs: Date.parse(deadLetter.timestamp) * nsPerMs,
+    timestampNs: getTimestampNs(deadLetter),
     redelivered: true,
     redeliveryCount: deadLetter.deliveries,
     data: decodePayload(deadLetter.payload),
@@ -230,16 +233,24 @@ export function originalMessage(deadLetter: DeadLetter, message: DriverMessage):
   };
 }
 
+/** Ignores a `timestampNs` that is invalid or disagrees with `timestamp`, since another program may have changed either. */
+function getTimestampNs({ timestamp, timestampNs }: DeadLetter): number {
+  const timeMs = Date.parse(timestamp);
+  const exactNs = typeof timestampNs === 'string' ? Number(timestampNs) : NaN;
+  return Math.trunc(exactNs / nsPerMs) === timeMs ? exactNs : timeMs * nsPerMs;
+}
+
 /** When a replay fails, stores the original event with the new cause instead of nesting one dead letter in another. */
 export function unwrapFailedReplay(failed: DeadLetter): DeadLetter {
   const original = parseDeadLetter(decodePayload(failed.payload));
   if (original === undefined) return failed;
-  const { subject, sequence, timestamp, handler, subscription, headers, payload } = original;
+  const { subject, sequence, timestamp, timestampNs, handler, subscription, headers, payload } = original;
   return {
     ...failed,
     subject,
     sequence,
     timestamp,
+    timestampNs,
     handler,
     subscription,
     headers,

@@ -2,13 +2,17 @@ import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
 
 import {
+  createDeadLetter,
   decodePayload,
   encodeDeadLetter,
   encodePayload,
   toHeadersField,
+  originalMessage,
   parseDeadLetter,
+  unwrapFailedReplay,
 } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { describeError } from '../../../../lib/core/errors/describe.js';
+import { getDeliveryId } from '../../../../lib/core/exactly-once/gated-handler.js';
 import type { DeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 
 const deadLetter: DeadLetter = {
@@ -74,6 +78,29 @@ describe('the original event in a dead letter', () => {
     expect(parseDeadLetter(encodeDeadLetter({ ...deadLetter, headers }))?.headers).toEqual(headers);
     expect(parseDeadLetter(encodeDeadLetter({ ...deadLetter, headers: {} }))?.headers).toEqual({});
   });
+});
+
+describe('the delivery id of a replayed event', () => {
+  const message = { ...originalMessage(deadLetter, {} as never), timestampNs: Number('1767268800000123392') };
+  const getReplayedId = (stored: DeadLetter) =>
+    getDeliveryId(originalMessage(parseDeadLetter(encodeDeadLetter(stored))!, {} as never));
+  const failReplay = (stored: DeadLetter) =>
+    unwrapFailedReplay(createDeadLetter({ ...message, timestampNs: 2e18, data: encodeDeadLetter(stored) }, deadLetter));
+
+  it('is that of the original, also after a failed replay', () => {
+    const stored = createDeadLetter(message, deadLetter);
+    expect(getReplayedId(stored)).toBe('ticket:created/17@1767268800000123392');
+    expect(getReplayedId(failReplay(stored))).toBe(getDeliveryId(message));
+  });
+
+  it.each([undefined, null, 'soon', '1', { toString: 1 }])(
+    'has the time of `timestamp` if timestampNs is %j',
+    (timestampNs) => {
+      const stored = { ...deadLetter, timestampNs } as DeadLetter;
+      for (const replayed of [stored, failReplay(stored)])
+        expect(getReplayedId(replayed)).toBe('ticket:created/17@1767268800000000000');
+    },
+  );
 });
 
 describe('parsing a dead letter', () => {
