@@ -1,3 +1,5 @@
+import { Logger } from '@nestjs/common';
+
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
 import type { StanSql } from './adapters/adapter.js';
 import type { Query } from './background-sql.js';
@@ -66,7 +68,14 @@ export class Tables<Tx> {
     await this.sql.query(tx, `SELECT CAST(pg_advisory_xact_lock(${migrationLock}) AS text) AS locked`, []);
     // A role without DDL privileges can start if the tables are up to date.
     if ((await this.readMigration(tx)) >= newestMigration) return;
+    const dropped = (await this.sql.query(tx, listDroppedTables, [this.schema])).flatMap(getCells);
     for (const statement of migrationStatements(this.schema)) await this.sql.query(tx, statement, []);
+    if (dropped.length > 0)
+      new Logger('PostgresEventStore').warn(
+        `tables of the schema "${this.schema}" had been dropped, and were created again without their records: ` +
+          `"${dropped.join('", "')}". Events may be applied twice, or wait for a version that is lost. ` +
+          'If a schema tool such as MikroORM dropped them, make that tool ignore the schema',
+      );
   }
 
   private async assertMigrated(tx: Tx): Promise<void> {
@@ -102,3 +111,12 @@ export class Tables<Tx> {
     return found.length === names.length;
   }
 }
+
+/** Schema tools drop tables but not functions, so `mark_due` shows that the tables have existed. */
+const listDroppedTables = `
+  SELECT expected.name
+    FROM (VALUES ('inbox'), ('parked'), ('versions')) AS expected (name)
+    JOIN pg_catalog.pg_namespace AS n ON n.nspname = $1
+   WHERE EXISTS (SELECT 1 FROM pg_catalog.pg_proc WHERE pronamespace = n.oid AND proname = 'mark_due')
+     AND NOT EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relnamespace = n.oid AND relname = expected.name)
+   ORDER BY expected.name`;
