@@ -64,9 +64,11 @@ export class PostgresInbox<Tx> {
       const remove = async (before: number, consumers: readonly string[]): Promise<number> => {
         const only = consumers.length === 0 ? '' : `AND consumer IN (${toPlaceholders(consumers, 2)})`;
         const rows = await query(
-          // Deletes by ctid, because a join would scan the whole table for each batch.
+          // Deletes by ctid, because a join would scan the whole table for each batch. So would the subquery without
+          // ORDER BY, since the statistics still count the ids that were deleted after the last ANALYZE.
           `DELETE FROM ${table} WHERE ctid = ANY(ARRAY(
-             SELECT ctid FROM ${table} WHERE handled_at < $1 ${only} LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
+             SELECT ctid FROM ${table} WHERE handled_at < $1 ${only}
+              ORDER BY handled_at LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
            RETURNING 1 AS removed`,
           [Math.round(before), ...consumers],
         );

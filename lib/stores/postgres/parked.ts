@@ -150,17 +150,17 @@ export class PostgresParked<Tx> {
     const { schema } = this.sql;
     const ofEntity = 'o.consumer = p.consumer AND o.stream = p.stream AND o.key = p.key';
     const rows = await this.queryParked(
-      // Scans the index from the oldest event, so recent ones are not read. Each entity is reported by its first parked
-      // event.
+      // Groups the old events first, so each entity is looked up once. A self-join is quadratic in an entity's events, and
+      // without `LIMIT 1` Postgres may read all versions.
       (isMarked) => `SELECT p.consumer, p.stream, p.key, v.version + 1 AS expected, entity.parked, p.parked_at
-         FROM ${schema}.parked AS p
-         JOIN ${schema}.versions AS v ON v.consumer = p.consumer AND v.stream = p.stream AND v.key = p.key
+         FROM (
+          SELECT consumer, stream, key, min(parked_at) AS parked_at FROM ${schema}.parked
+           WHERE ${isMarked ? 'NOT due AND ' : ''}consumer IN (${toPlaceholders(consumers, 2)}) AND parked_at <= $1
+           GROUP BY consumer, stream, key ORDER BY min(parked_at)) AS p
+        CROSS JOIN LATERAL (SELECT o.version FROM ${schema}.versions AS o WHERE ${ofEntity} LIMIT 1) AS v
         CROSS JOIN LATERAL (
           SELECT count(*) AS parked, min(o.version) AS lowest FROM ${schema}.parked AS o WHERE ${ofEntity}) AS entity
-        WHERE ${isMarked ? 'NOT p.due AND ' : ''}p.consumer IN (${toPlaceholders(consumers, 2)}) AND p.parked_at <= $1
-          AND entity.lowest > v.version + 1
-          AND NOT EXISTS (SELECT 1 FROM ${schema}.parked AS o
-                           WHERE ${ofEntity} AND (o.parked_at, o.version) < (p.parked_at, p.version))
+        WHERE entity.lowest > v.version + 1
         ORDER BY p.parked_at LIMIT 10000`,
       [Math.round(parkedBefore), ...consumers],
       scanTimeoutMs,
