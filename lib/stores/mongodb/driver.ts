@@ -114,8 +114,12 @@ function* walkCauses(error: unknown): Generator<object> {
   }
 }
 
+/** A client with `promoteValues: false` leaves the code as an `Int32`. */
 export function hasCode(error: unknown, ...codes: readonly number[]): boolean {
-  return [...walkCauses(error)].some((link) => codes.includes((link as { code?: number }).code ?? NaN));
+  return [...walkCauses(error)].some((link) => {
+    const { code } = link as { code?: { valueOf?(): unknown } | null };
+    return codes.includes(code?.valueOf?.() as number);
+  });
 }
 
 export const namespaceExists = 48;
