@@ -189,7 +189,7 @@ function createMongoDatabase(store, rows, counters): Database {
     nest: (session, work) => session.withTransaction(work),
     take: async () => {
       const found = await rows.find().toArray();
-      await rows.deleteMany({});
+      await rows.deleteMany({ _id: { $in: found.map(({ _id }) => _id) } });
       return found.map(({ name }) => name).sort();
     },
   };
