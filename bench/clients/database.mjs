@@ -68,12 +68,10 @@ export function insertOrders(tx, orders, table = 'orders') {
   return tx.query(`INSERT INTO ${table} SELECT * FROM unnest($1::text[], $2::text[], $3::int[])`, columns);
 }
 
-/** Records the orders in the inbox, and inserts and returns those that it did not have. */
-export async function insertNewOrders(tx, orders) {
+/** Records the orders in the inbox, and returns those that it did not have. */
+export async function recordNewOrders(db, tx, orders) {
   const sql = `INSERT INTO inbox SELECT 'orders', unnest($1::text[]), $2 ON CONFLICT DO NOTHING RETURNING message_id`;
-  const { rows } = await tx.query(sql, [orders.map(({ id }) => id), Date.now()]);
+  const { rows } = await tx.query(db.toStatement('inbox batch', sql), [orders.map(({ id }) => id), Date.now()]);
   const newIds = new Set(rows.map((row) => row.message_id));
-  const fresh = orders.filter(({ id }) => newIds.has(id));
-  await insertOrders(tx, fresh);
-  return fresh;
+  return orders.filter(({ id }) => newIds.has(id));
 }

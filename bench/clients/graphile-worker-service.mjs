@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 
 import pg from 'pg';
 
-import { createInbox, insertNewOrders } from './database.mjs';
+import { createInbox, insertOrders, recordNewOrders } from './database.mjs';
 import { loadPeer } from './load-peer.mjs';
 
 const { Logger, run, runMigrations } = loadPeer('graphile-worker');
@@ -14,7 +14,7 @@ const logger = new Logger(() => (level, message) => level === 'error' && console
 export async function prepare({ db, database, schema, orders, settings: { batchSize } }) {
   await createInbox(db);
   await runMigrations({ connectionString: database.url, schema: `${schema}_queue`, logger });
-  await addJobs(db.pool, schema, 'order', batchSize === undefined ? orders : split(orders, batchSize));
+  await addJobs(db, db.pool, schema, 'order', batchSize === undefined ? orders : split(orders, batchSize));
   await analyze(db, schema);
 }
 
@@ -26,9 +26,16 @@ export function analyze(db, schema) {
 export async function startOrders({ db, database, schema, accept, settings }) {
   const addJob = (tx, task, payload) =>
     tx.query(db.toStatement('add', `SELECT id FROM ${schema}_queue.add_job($1, $2)`), [task, JSON.stringify(payload)]);
+  const writeBatch = async (tx, orders) => {
+    const fresh = await recordNewOrders(db, tx, orders);
+    await db.sendBoth(
+      () => insertOrders(tx, fresh),
+      () => addJobs(db, tx, schema, 'ship', fresh.map(accept)),
+    );
+  };
   const order = (payload) =>
     db.transaction(async (tx) => {
-      if (Array.isArray(payload)) return addJobs(tx, schema, 'ship', (await insertNewOrders(tx, payload)).map(accept));
+      if (Array.isArray(payload)) return writeBatch(tx, payload);
       if (!(await db.recordInbox(tx, 'orders', payload.id))) return;
       await db.sendBoth(
         () => db.insertOrder(tx, payload),
@@ -82,11 +89,12 @@ function collectBatches(write, { maxSize, concurrency }) {
     });
 }
 
-function addJobs(tx, schema, identifier, payloads) {
+function addJobs(db, tx, schema, identifier, payloads) {
   const queue = `${schema}_queue`;
   const specs = `ARRAY(SELECT json_populate_recordset(NULL::${queue}.job_spec, $1))`;
   const jobs = payloads.map((payload) => ({ identifier, payload }));
-  return tx.query(`SELECT count(*) FROM ${queue}.add_jobs(${specs})`, [JSON.stringify(jobs)]);
+  const statement = db.toStatement('add batch', `SELECT count(*) FROM ${queue}.add_jobs(${specs})`);
+  return tx.query(statement, [JSON.stringify(jobs)]);
 }
 
 function split(items, size) {

@@ -9,7 +9,7 @@ const headlines = [
   ['Whole service, fast set-up', 'loopback/fast', 'pg-boss'],
   ['Whole service, fast set-up', 'service/loopback/pg-fast', 'hand-written service'],
   ['Whole service, TypeORM, database 1 ms away', 'service/remote/typeorm', 'hand-written service'],
-  ['Whole service with StanBatch', 'loopback/batched', 'graphile-worker'],
+  ['Whole service with StanBatch', 'loopback/self-batched', 'graphile-worker'],
   ['Whole service with StanBatch', 'loopback/batched', 'pg-boss'],
   ['Exactly once into Postgres with StanBatch', 'postgres/batch', 'raw batching consumer'],
   ['Handler with ValidationPipe', 'handler/pipe', 'other transport'],

@@ -3,6 +3,8 @@ import { join } from 'node:path';
 
 import { format } from 'prettier';
 
+import { toFactor } from './report.mjs';
+
 const serviceCases = ['job-queues/loopback/per-job', 'jetstream/service/loopback/pg-default'];
 
 /** Each is a label, a metric, and the cases that compare it with the baselines. */
@@ -61,8 +63,7 @@ function formatRow([title, baseline, prefix], results) {
       .flatMap(({ rows }) => rows)
       .find((row) => row.metric === metric && row.baseline === baseline);
     if (ratio === undefined) continue;
-    // Costs are inverted, so that a larger factor is always better.
-    const factor = metric === 'perSecond' ? ratio.figure : 1 / ratio.figure;
+    const factor = toFactor(metric, ratio).figure;
     if (ratio.min <= 1 && ratio.max >= 1) level.push(label);
     else (factor > 1 ? ahead : behind).push(`${label} ${factor.toPrecision(2)}×`);
   }

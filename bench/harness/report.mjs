@@ -56,7 +56,7 @@ export function formatTables(results) {
     const members = results.filter((result) => group(result) === key);
     const lines = members.flatMap(formatRows);
     if (lines.length === 0) return [];
-    const header = '| case | unit | nestjs-stan | baseline | its result | ratio (range) |';
+    const header = '| case | unit | nestjs-stan | baseline | its result | factor (range) |';
     return [`### ${headings[key] ?? key}`, formatMachines(members), [header, '|-|-|-:|-|-:|-:|', ...lines].join('\n')];
   });
   return format(sections.join('\n\n'), { parser: 'markdown' });
@@ -74,10 +74,32 @@ function formatRows({ title, rows, skipped }) {
   if (skipped !== undefined) return `| ${title} (skipped: ${skipped}) | | | | | |`;
   return rows.map((row, index) => {
     const { metric, value, baseline, baseValue } = row;
-    const comparison = baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatFigure(row)];
+    const comparison =
+      baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatFigure(toFactor(metric, row))];
     const cells = [index === 0 ? title : '', units[metric] ?? metric, formatNumber(value), ...comparison];
     return `| ${cells.join(' | ')} |`;
   });
+}
+
+/**
+ * Converts a ratio with its range, or the bounds of one, to a factor: above 1, nestjs-stan is better. Cases and stored
+ * results have plain ratios, so those of costs are inverted.
+ */
+export function toFactor(metric, ratio) {
+  if (metric === 'perSecond' || metric.endsWith('/s')) return ratio;
+  const invert = (field) => (ratio[field] === undefined ? undefined : 1 / ratio[field]);
+  return {
+    figure: invert('figure'),
+    min: invert('max'),
+    max: invert('min'),
+    atLeast: invert('atMost'),
+    atMost: invert('atLeast'),
+  };
+}
+
+/** A row without a baseline has figures in its own unit, which are printed as they are. */
+function toPrinted({ metric, baseline }, figures) {
+  return baseline === undefined ? figures : toFactor(metric, figures);
 }
 
 function formatFigure({ figure, min, max }) {
@@ -90,11 +112,13 @@ export async function formatControlTable(results) {
   const lines = rows
     .filter(({ control }) => control !== undefined)
     .map((row) => {
-      const figures = [row.control, row, row.change].map(formatFigure);
+      const figures = [toPrinted(row, row.control), toPrinted(row, row), toFactor(row.metric, row.change)].map(
+        formatFigure,
+      );
       return `| ${[row.name, units[row.metric] ?? row.metric, row.baseline ?? '', ...figures].join(' | ')} |`;
     });
   if (lines.length === 0) return '';
-  const header = ['| case | unit | divided by | control | this checkout | this ÷ control |', '|-|-|-|-:|-:|-:|'];
+  const header = ['| case | unit | baseline | control | this checkout | factor over control |', '|-|-|-|-:|-:|-:|'];
   return `${await format(['### Against the control', '', ...header, ...lines].join('\n'), { parser: 'markdown' })}\n`;
 }
 
@@ -106,18 +130,19 @@ export function formatVerdicts(results) {
   return [...floors, ...aims];
 }
 
-function formatVerdict({ name, metric, baseline, figure, rounds, control }, kind, bounds, [within, outside]) {
+function formatVerdict(row, kind, bounds, [within, outside]) {
+  const { name, metric, baseline, figure, rounds, control } = row;
   const { atLeast = -Infinity, atMost = Infinity } = bounds;
   const verdict = figure === undefined ? 'not run' : figure >= atLeast && figure <= atMost ? within : outside;
-  const measured = `${formatNumber(figure)}${baseline === undefined ? '' : ` × ${baseline}`}`;
-  const ofControl = control === undefined ? '' : `, control: ${formatNumber(control.figure)}`;
-  const details = `${kind} ${formatBounds(bounds)}, rounds: ${rounds}${ofControl}`;
+  const measured = `${formatNumber(toPrinted(row, row).figure)}${baseline === undefined ? '' : `× against ${baseline}`}`;
+  const ofControl = control === undefined ? '' : `, control: ${formatNumber(toPrinted(row, control).figure)}`;
+  const details = `${kind} ${formatBounds(toPrinted(row, bounds))}, rounds: ${rounds}${ofControl}`;
   return `${verdict.padEnd(7)} ${name}, ${units[metric] ?? metric}: ${measured} (${details})`;
 }
 
 function formatBounds({ atLeast, atMost }) {
-  if (atLeast !== undefined) return `≥ ${atLeast}`;
-  return atMost === undefined ? '' : `≤ ${atMost}`;
+  if (atLeast !== undefined) return `≥ ${formatNumber(atLeast)}`;
+  return atMost === undefined ? '' : `≤ ${formatNumber(atMost)}`;
 }
 
 export function formatNumber(value) {
@@ -149,7 +174,7 @@ function findPackage({ name, file }) {
 export function updatePage(tables, chart) {
   const text = readFileSync(page, 'utf8');
   if (!generated.test(text)) throw new Error(`${page} has no <!-- results --> section`);
-  const image = `![Bar chart of the headline ratios from the tables below](${chartFile})`;
+  const image = `![Bar chart of the headline factors from the tables below](${chartFile})`;
   writeFileSync(join(page, '..', chartFile), chart);
   writeFileSync(
     page,
