@@ -11,28 +11,43 @@ import type { Source } from './sources.js';
 import { TrackedEvent } from './tracked-event.js';
 import type { EventOwner } from './tracked-event.js';
 
-/** One run of a handler. A context may outlive its run, as in the ack mode `'manual'`. */
+/**
+ * One run of a handler: `handlerCalled()`, then `handlerReturned()` or `handlerThrew()`, then `end()`. A repeated
+ * transaction calls the handler again within the run. `abort()` may come at any time, and a context may outlive its run,
+ * as in the ack mode `'manual'`.
+ */
 export class Run implements HandlerDelivery {
+  // Set by the runner, the gates and the context; see `HandlerDelivery`. Only this class writes the other fields.
   headers: ReadonlyMap<string, string> | undefined = undefined;
   waitsFor: string | undefined = undefined;
   versionName: string | undefined = undefined;
   onAbort: ((reason: StanError) => void) | undefined = undefined;
   isSignalRead = false;
-  private thrown: readonly unknown[] = noErrors;
-  private prediction: boolean | undefined = undefined;
+
+  // The handler's progress.
+  hasCalledHandler = false;
+  /** The handler can outlive its transaction. */
+  isHandlerRunning = false;
+  /** Only with `timeoutMs`, from the first call of the handler. */
+  timeLimit: TimeLimit | undefined = undefined;
+  private onHandlerEnd: (() => void) | undefined = undefined;
+  /** Set when the run ends. */
   private finalMessage: DriverMessage | undefined = undefined;
+
+  // Input for the failure policy.
+  replacedErrors: readonly unknown[] = noErrors;
+  /** What `isLastAttempt()` last returned; undefined if it was not called or made no prediction. */
+  announcedAsLast: boolean | undefined = undefined;
+
+  // Aborts.
+  /** The reason of the first abort. A signal aborts only once, so it does not show a later one. */
+  abortReason: StanError | undefined = undefined;
+  lastAbort: Abort | undefined = undefined;
   private controller: AbortController | undefined = undefined;
-  private firstAbortReason: StanError | undefined = undefined;
   /** The signal's reason, if an interceptor has failed the run before any abort. */
   private interceptorReason: UnfinishedHandlerError | undefined = undefined;
-  private latestAbort: Abort | undefined = undefined;
-  /** What has happened since the abort: the handler has acked the event, or the transport has given the run up. */
-  private outcome: 'acked' | 'abandoned' | undefined = undefined;
-  private isInHandler = false;
-  hasCalledHandler = false;
-  private onHandlerEnd: (() => void) | undefined = undefined;
-  /** Only with `timeoutMs`, from the first call of the handler. */
-  private limit: TimeLimit | undefined = undefined;
+  /** Whether the handler has acked the event after an abort, or the transport has given the run up. */
+  private afterAbort: 'acked' | 'abandoned' | undefined = undefined;
 
   constructor(
     readonly event: TrackedEvent,
@@ -53,46 +68,18 @@ export class Run implements HandlerDelivery {
     return (this.controller ??= new AbortController()).signal;
   }
 
-  get abortReason(): StanError | undefined {
-    return this.firstAbortReason;
-  }
-
-  /** A signal aborts only once, so its reason does not show a later cause. */
-  get lastAbort(): Abort | undefined {
-    return this.latestAbort;
-  }
-
   get abortedBy(): AbortCause | undefined {
-    return this.latestAbort?.cause;
+    return this.lastAbort?.cause;
   }
 
   get isAbandoned(): boolean {
-    return this.outcome === 'abandoned';
-  }
-
-  /** It can outlive its transaction. */
-  get isHandlerRunning(): boolean {
-    return this.isInHandler;
-  }
-
-  get timeLimit(): Readonly<Pick<TimeLimit, 'sinceMs' | 'untilMs'>> | undefined {
-    return this.limit;
-  }
-
-  /** The errors recorded by `failedWith()`, oldest first. */
-  get replacedErrors(): readonly unknown[] {
-    return this.thrown;
-  }
-
-  /** What `isLastAttempt()` last returned; undefined if it was not called or made no prediction. */
-  get announcedAsLast(): boolean | undefined {
-    return this.prediction;
+    return this.afterAbort === 'abandoned';
   }
 
   ack(): void {
-    if (this.latestAbort !== undefined) {
+    if (this.lastAbort !== undefined) {
       if (this.isAbandoned || this.hasTransaction()) return;
-      this.outcome = 'acked';
+      this.afterAbort = 'acked';
     }
     if (!this.isSettled()) this.event.ack(this.message);
   }
@@ -105,8 +92,8 @@ export class Run implements HandlerDelivery {
   isLastAttempt(): boolean {
     if (this.abortedBy === 'shutdown') return false;
     if (this.abortedBy === 'operator') return true;
-    this.prediction = this.host.predictLastAttempt(this);
-    return this.prediction === true;
+    this.announcedAsLast = this.host.predictLastAttempt(this);
+    return this.announcedAsLast === true;
   }
 
   setRunCount(before: number): void {
@@ -122,7 +109,7 @@ export class Run implements HandlerDelivery {
     // The error of an aborted call would look like an outage.
     if (reason !== undefined && (error === reason || tryInspect(() => isError(error) && error.cause) === reason))
       return;
-    this.thrown = [...this.thrown, error];
+    this.replacedErrors = [...this.replacedErrors, error];
   }
 
   /**
@@ -138,40 +125,53 @@ export class Run implements HandlerDelivery {
   }
 
   handlerCalled(): void {
-    this.isInHandler = true;
+    this.isHandlerRunning = true;
     this.hasCalledHandler = true;
     const { options, clock } = this.host;
     const { timeoutMs } = options;
-    if (timeoutMs === undefined || this.latestAbort !== undefined || this.finalMessage !== undefined) return;
+    if (timeoutMs === undefined || this.lastAbort !== undefined || this.finalMessage !== undefined) return;
     // A repeated transaction, or a rerun for a batch, continues the same time.
-    this.limit?.cancel();
+    this.timeLimit?.cancel();
     const nowMs = clock.nowMs();
-    const sinceMs = this.limit?.sinceMs ?? nowMs;
+    const sinceMs = this.timeLimit?.sinceMs ?? nowMs;
     const untilMs = sinceMs + timeoutMs;
     const cancel = clock.after(Math.max(0, timeoutMs - (nowMs - sinceMs)), () => {
       const { subject, sequence } = this.message;
       this.abort('timeout', new HandlerTimeoutError(subject, sequence, timeoutMs));
     });
-    this.limit = { sinceMs, untilMs, cancel };
+    this.timeLimit = { sinceMs, untilMs, cancel };
   }
 
+  /**
+   * A handler that returns after an abort may have skipped work, if it has read the signal. Its run succeeds if it has
+   * acked since the abort, and fails if it was abandoned. Otherwise:
+   *
+   * | aborted by                              | signal read        | signal not read    |
+   * | --------------------------------------- | ------------------ | ------------------ |
+   * | timeout or operator, with a transaction | fails              | fails: rolled back |
+   * | timeout or operator, without one        | fails              | succeeds, reported |
+   * | only a shutdown, with `timeoutMs`       | fails              | succeeds           |
+   * | only a shutdown, without `timeoutMs`    | succeeds, reported | succeeds           |
+   */
   handlerReturned(): void {
     this.handlerEnded();
     // A repeated transaction, or a rerun for a batch, has found the signal aborted.
     if (this.interceptorReason !== undefined && this.isSignalRead) throw this.interceptorReason.cause;
-    const abort = this.latestAbort;
-    if (abort === undefined || this.outcome === 'acked') return;
+    const abort = this.lastAbort;
+    if (abort === undefined || this.afterAbort === 'acked') return;
+    if (this.isAbandoned) throw abort.reason;
     const isOnlyShutdown = abort.cause === 'shutdown' && abort.reason === this.abortReason;
-    const isRolledBack = this.hasTransaction() && !isOnlyShutdown;
-    // Programs written before `timeoutMs` may finish their work when a shutdown aborts the signal.
-    const mayFinish = isOnlyShutdown && this.host.options.timeoutMs === undefined;
-    if (isRolledBack || this.isAbandoned || (this.isSignalRead && !mayFinish)) throw abort.reason;
-    if (this.isSignalRead || !isOnlyShutdown) this.host.reportLateReturn(this);
+    if (isOnlyShutdown) {
+      if (!this.isSignalRead) return;
+      // A handler without `timeoutMs` may rely on finishing its work after a shutdown has aborted the signal.
+      if (this.host.options.timeoutMs !== undefined) throw abort.reason;
+    } else if (this.isSignalRead || this.hasTransaction()) throw abort.reason;
+    this.host.reportLateReturn(this);
   }
 
   handlerThrew(error: unknown): unknown {
     this.handlerEnded();
-    const abort = this.latestAbort;
+    const abort = this.lastAbort;
     if (abort?.cause !== 'timeout' || error === abort.reason) return error;
     this.failedWith(error);
     return abort.reason;
@@ -191,24 +191,24 @@ export class Run implements HandlerDelivery {
   /** Causes follow each other only in the order of {@link AbortCause}, and the latest decides the outcome. */
   abort(cause: AbortCause, reason: StanError, requestedBy?: string): void {
     if (this.abortedBy === cause || this.abortedBy === 'shutdown') return;
-    this.limit?.cancel();
-    const isFirst = this.latestAbort === undefined;
-    this.latestAbort = { cause, reason, requestedBy, atMs: this.host.clock.nowMs() };
+    this.timeLimit?.cancel();
+    const isFirst = this.lastAbort === undefined;
+    this.lastAbort = { cause, reason, requestedBy, atMs: this.host.clock.nowMs() };
     if (!isFirst) return;
-    this.firstAbortReason = reason;
+    this.abortReason = reason;
     (this.controller ??= new AbortController()).abort(reason);
     this.onAbort?.(reason);
   }
 
   /** From now on, its result and its ack are ignored. */
   abandon(): void {
-    this.outcome = 'abandoned';
+    this.afterAbort = 'abandoned';
   }
 
   /** From now on, redeliveries of the event do not show in this run's context. */
   end(): void {
     this.finalMessage = this.event.message;
-    this.limit?.cancel();
+    this.timeLimit?.cancel();
     this.onHandlerEnd?.();
   }
 
@@ -221,12 +221,12 @@ export class Run implements HandlerDelivery {
   }
 
   private handlerEnded(): void {
-    this.isInHandler = false;
+    this.isHandlerRunning = false;
     this.onHandlerEnd?.();
-    const { limit } = this;
-    if (limit === undefined) return;
-    limit.cancel();
-    limit.untilMs = Math.min(limit.untilMs, this.host.clock.nowMs());
+    const { timeLimit } = this;
+    if (timeLimit === undefined) return;
+    timeLimit.cancel();
+    timeLimit.untilMs = Math.min(timeLimit.untilMs, this.host.clock.nowMs());
   }
 
   private hasTransaction(): boolean {
@@ -312,4 +312,6 @@ export interface HandlerDelivery {
   readonly replacedErrors?: readonly unknown[];
 }
 
+// An idle service has no runs or events, so V8 would discard the code that it has optimized for both classes. The arrival
+// time is 0.5 because real times have a fraction, and V8 gives an object with an integer field another shape.
 retainShape(new Run(new TrackedEvent({} as DriverMessage, delivered, 0.5, {} as EventOwner), undefined, {} as RunHost));
