@@ -6,6 +6,11 @@ export function arrayParameter(number: number, type: 'bigint' | 'text'): string 
 
 /** `undefined` becomes NULL. */
 export function toArrayLiteral(values: readonly (string | number | undefined)[]): string {
-  const items = values.map((value) => (value === undefined ? 'NULL' : `"${String(value).replace(/["\\]/g, '\\$&')}"`));
+  const items = values.map((value) => (value === undefined ? 'NULL' : `"${escapeItem(String(value))}"`));
   return `{${items.join(',')}}`;
+}
+
+/** Few items need it, and `includes()` scans a payload much faster than the pattern does. */
+function escapeItem(text: string): string {
+  return text.includes('"') || text.includes('\\') ? text.replace(/["\\]/g, '\\$&') : text;
 }
