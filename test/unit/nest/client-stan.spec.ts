@@ -22,6 +22,7 @@ import type { FakeDriverOptions } from '../../support/fake-driver.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { collectingLogger } from '../../support/stan-app.js';
 import { eventually, latch, nextTurn } from '../../support/wait.js';
+import { nestMajor } from '../../support/nest-version.js';
 
 /** A client over fake drivers, and the events it has reported. */
 function makeClient(options: Partial<StanClientOptions> = {}, driverOptions: FakeDriverOptions = { acksAtOnce: true }) {
@@ -400,7 +401,8 @@ describe('serializers and hooks', () => {
     await rejected;
   });
 
-  it('the dispatch hook sees each packet, and its metadata reaches the serializer', async () => {
+  it('the dispatch hook sees each packet, and its metadata reaches the serializer', async ({ skip }) => {
+    skip(nestMajor < 12, 'the dispatch hook is new in Nest 12');
     const packets: unknown[] = [];
     const { client } = makeClient({ serializer: { serialize: (packet) => (packets.push(packet), 'x') } });
     client.setOnDispatchHook((packet) => Object.assign(packet, { metadata: { trace: '1' } }));
@@ -408,7 +410,8 @@ describe('serializers and hooks', () => {
     expect(packets).toEqual([{ pattern: 'a', data: 1, metadata: { trace: '1' } }]);
   });
 
-  it('a dispatch hook that throws fails the event', async () => {
+  it('a dispatch hook that throws fails the event', async ({ skip }) => {
+    skip(nestMajor < 12, 'the dispatch hook is new in Nest 12');
     const { client } = makeClient();
     client.setOnDispatchHook(() => {
       throw new Error('hook');

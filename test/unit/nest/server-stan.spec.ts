@@ -16,6 +16,7 @@ import type { HandlerErrorEvent, StanServerOptions, StanStatus } from '../../../
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { settled } from '../../support/fake-clock.js';
+import { nestMajor } from '../../support/nest-version.js';
 
 const lines: string[] = [];
 const collect =
@@ -122,7 +123,8 @@ describe('a handler that throws a non-Error', () => {
 });
 
 describe('processing hooks', () => {
-  it('may start the handler later; the event is acked only after it', async () => {
+  it('may start the handler later; the event is acked only after it', async ({ skip }) => {
+    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
     const { server, driver } = makeServer();
     let ran = false;
     let start: (() => unknown) | undefined;
@@ -144,7 +146,8 @@ describe('processing hooks', () => {
     expect(ended[0]).toBeInstanceOf(StanContext);
   });
 
-  it('that start a handler without awaiting it do not see its failure', async () => {
+  it('that start a handler without awaiting it do not see its failure', async ({ skip }) => {
+    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',
@@ -162,7 +165,8 @@ describe('processing hooks', () => {
     expect([reported, message!.acks]).toEqual([['done'], 0]);
   });
 
-  it('that reject together with the handler leave the event unacked, with no other effect', async () => {
+  it('that reject together with the handler leave the event unacked, with no other effect', async ({ skip }) => {
+    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',

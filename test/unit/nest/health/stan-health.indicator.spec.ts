@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import { StanHealthIndicator } from '../../../../lib/index.js';
 import type { StanStatus } from '../../../../lib/index.js';
+import { nestMajor } from '../../../support/nest-version.js';
 
 describe('health', () => {
   it.each(['connecting', 'reconnecting', 'disconnected', 'closed'] as const)('is down while %s', (status) => {
@@ -33,7 +34,8 @@ describe('health', () => {
     expect(stan.problems?.at(-1)).toMatch(/^and 980 more/);
   });
 
-  it('is understood by @nestjs/terminus', async () => {
+  it('is understood by @nestjs/terminus', async ({ skip }) => {
+    skip(nestMajor < 12, 'Terminus 12 needs Nest 12; test/consumers covers earlier versions');
     const status = new BehaviorSubject<StanStatus>('connected');
     const indicator = new StanHealthIndicator({ server: { status } });
     const module = await Test.createTestingModule({ imports: [TerminusModule.forRoot({ logger: false })] }).compile();

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
 import { logLine, SafeLogger } from '../../../../lib/nest/log/log.js';
 import type { Line } from '../../../../lib/nest/log/log.js';
+import { nestMajor } from '../../../support/nest-version.js';
 
 const fields = { subject: 'ticket:created', sequence: 7, handler: 'Tickets.created', delivery: 2, traceId: 'abc' };
 const line = { level: 'error', text: 'event 7 failed', fields, stack: 'Error: x\n    at here:1:1' } as const;
@@ -39,7 +40,8 @@ describe("a structured log line with Nest's own logger", () => {
     expect(written.trimEnd().split('\n')).toHaveLength(1);
   });
 
-  it('has separate fields in JSON, next to a string message and the stack', () => {
+  it('has separate fields in JSON, next to a string message and the stack', ({ skip }) => {
+    skip(nestMajor < 11, 'JSON logs are new in Nest 11');
     logTo(new ConsoleLogger({ json: true }), line);
     const { stack } = line;
     expect(JSON.parse(written)).toMatchObject({
@@ -50,7 +52,8 @@ describe("a structured log line with Nest's own logger", () => {
     });
   });
 
-  it('omits unknown fields', () => {
+  it('omits unknown fields', ({ skip }) => {
+    skip(nestMajor < 11, 'JSON logs are new in Nest 11');
     logTo(new ConsoleLogger({ json: true }), {
       ...line,
       fields: { subject: 'a', traceId: undefined, delivery: undefined },

@@ -1,4 +1,4 @@
-/* Behaviour that needs extra code on Nest 10. scripts/test-nest-versions.mjs runs this file on that version. */
+/* Behaviour that needs extra code on Nest 10. scripts/test-versions.mjs runs this file on that version. */
 import { Controller, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { HttpAdapterHost, NestFactory } from '@nestjs/core';
