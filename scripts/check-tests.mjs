@@ -1,19 +1,46 @@
-// Fails if a test file is outside every vitest project, where it would silently never run.
+// Fails if the gate leaves out a test file outside test/stress, or if neither the gate nor .ci/long runs a file in one of
+// its projects. It reads the `--project` flags and the paths of their `vitest run` commands.
 import { execFileSync } from 'node:child_process';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { join, relative } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
-const run = (command, ...args) =>
-  execFileSync(command, args, { cwd: root, encoding: 'utf8', env: { ...process.env, TEST_SCOPE: 'full' } });
+const run = (command, ...args) => execFileSync(command, args, { cwd: root, encoding: 'utf8' });
 
 const listed = JSON.parse(run(process.execPath, 'node_modules/vitest/vitest.mjs', 'list', '--filesOnly', '--json'));
-const inProjects = new Set(listed.map(({ file }) => join(file)));
-const stray = run('git', 'ls-files', '--cached', '--others', '--exclude-standard')
+const specs = listed.map(({ file, projectName }) => ({ path: relative(root, file), project: projectName }));
+const [inGate, inLong] = ['.ci/run', '.ci/parts.sh'].map(findSpecsRunBy);
+
+const problems = run('git', 'ls-files', '--cached', '--others', '--exclude-standard')
   .split('\n')
   .filter((path) => /\.(spec|test)\.[cm]?[jt]sx?$/.test(path))
   .filter((path) => !path.startsWith('test/consumers/')) // run by test-consumers.mjs, where they are installed
-  .filter((path) => !inProjects.has(join(root, path)));
+  .flatMap(findProblems);
+for (const problem of problems) console.error(problem);
+process.exitCode = problems.length === 0 ? 0 : 1;
 
-for (const path of stray)
-  console.error(`no vitest project runs ${path}: name it *.spec.ts, and move it to a folder of vitest.config.ts`);
-process.exitCode = stray.length === 0 ? 0 : 1;
+function findProblems(path) {
+  const own = specs.filter((spec) => spec.path === path);
+  if (own.length === 0)
+    return `${path} is in no project: name it *.spec.ts, and move it to a folder of vitest.config.ts`;
+  if (!path.startsWith('test/stress/') && !own.some((spec) => inGate.has(spec)))
+    return `${path} is not in the gate: add its project to .ci/run`;
+  return own
+    .filter((spec) => !inGate.has(spec) && !inLong.has(spec))
+    .map(({ project }) => `${path} never runs in the project ${project}: add it to .ci/parts.sh`);
+}
+
+function findSpecsRunBy(script) {
+  const commands = readFileSync(join(root, script), 'utf8')
+    .replaceAll(/^\s*#.*|\\\n/gm, '')
+    .replaceAll('scripts/test-released.mjs', 'vitest run --project released')
+    .match(/vitest run .*/g);
+  const selected = commands.flatMap((command) => {
+    const projects = command.match(/(?<=--project )[\w-]+/g) ?? [];
+    const prefixes = command.match(/(?<= )test\/[\w./-]+/g) ?? [''];
+    return specs.filter(
+      ({ project, path }) => projects.includes(project) && prefixes.some((prefix) => path.startsWith(prefix)),
+    );
+  });
+  return new Set(selected);
+}

@@ -73,8 +73,9 @@ export function writeApp(folder, { nest }, example) {
 export function addPackage({ manager, source }, { folder, tarball }) {
   const git = `git+file://${root}#${execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).trim()}`;
   const wanted = source === 'git' ? git : tarball;
-  if (manager === 'npm')
-    return [['npm', ['install', '--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error', wanted], 900]];
+  // npm 12 installs from git only with `--allow-git`.
+  const flags = ['--no-audit', '--no-fund', '--prefer-offline', ...(source === 'git' ? ['--allow-git=root'] : [])];
+  if (manager === 'npm') return [['npm', ['install', ...flags, '--loglevel=error', wanted], 900]];
   // pnpm builds a package from git only if the app allows it. It also wants a decision on Nest 10's install script.
   const key = source === 'git' ? `nestjs-stan@${git}` : 'nestjs-stan';
   writeFileSync(

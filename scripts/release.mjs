@@ -1,6 +1,6 @@
 // `node scripts/release.mjs 1.2.3` names the "Unreleased" sections of the changelog and the upgrade notes, sets the version
 // of the package and of the sample's image, records its API and commits. It tags that commit if the gate passes on it.
-// Before all that, it runs release-grid.mjs, which gets any further arguments, and the programs of all earlier releases.
+// Before all that, it runs each part of .ci/long that has not yet passed on this code; further arguments go to the grid.
 // Pushing the tag publishes the package: see contributing/releasing.md.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -16,9 +16,15 @@ if (!readFileSync(join(root, 'CHANGELOG.md'), 'utf8').includes('\n## Unreleased\
   fail('CHANGELOG.md has no "## Unreleased" section: nothing to release');
 
 // Before any edit, so that a failure leaves the checkout clean, and package.json still names the last release.
+const tested = git('rev-parse', 'HEAD');
+const long = spawnSync('bash', [join('.ci', 'long'), '--resume', '--', ...process.argv.slice(3)], {
+  cwd: root,
+  stdio: 'inherit',
+});
+if (long.status !== 0) fail('a part of .ci/long has failed: fix the failure, and release again');
+if (git('rev-parse', 'HEAD') !== tested || git('status', '--porcelain') !== '')
+  fail('the checkout has changed while .ci/long ran: release again');
 run('npm', 'run', 'build');
-run('node', join(root, 'scripts', 'release-grid.mjs'), ...process.argv.slice(3));
-run('node', join(root, 'scripts', 'test-released.mjs'), 'test/released');
 
 const date = new Date().toISOString().slice(0, 10);
 edit('CHANGELOG.md', (text) =>

@@ -12,10 +12,9 @@ import type { Profile, Trace } from './trace.js';
 /**
  * Random traces must produce the same history on the embedded broker and on a real server.
  *
- * `TEST_SEEDS` selects the traces of each profile, and `DIFFERENTIAL_PROFILE` one profile. A failure prints both.
+ * `TEST_SEEDS` selects the traces of each profile, and `-t 'profile plain'` one profile. A failure prints both.
  */
 const inCi = process.env['CI'] === 'true';
-const onlyProfile = process.env['DIFFERENTIAL_PROFILE'];
 const traceCounts: Readonly<Record<Profile, number>> = { plain: 24, limits: 21, heartbeats: 10, restart: 4 };
 /**
  * With more concurrency, the timers of the in-process broker fire late. A restart affects the whole server, so each
@@ -29,19 +28,17 @@ type Start = (profile: Profile) => Promise<DifferentialServer>;
 
 if (findRealServer() === undefined && inCi) throw new Error('the real nats-streaming-server is missing in CI');
 
-const wanted = profiles.filter((profile) => onlyProfile === undefined || profile === onlyProfile);
-
 describe.skipIf(findRealServer() === undefined)('random traces (skipped without a real server)', () => {
   // These can all run concurrently: they are few, and neither server's timers run in this process.
   describe.concurrent('two real servers produce the same history, so the comparison is deterministic', () => {
-    it.each(wanted)('profile %s', { timeout: 300_000 }, async (profile) => {
+    it.each(profiles)('profile %s', { timeout: 300_000 }, async (profile) => {
       const seeds = getSeeds(traceCounts[profile]);
       await expectSameHistories(profile, seeds.slice(0, Math.ceil(seeds.length / 10)), startReal);
     });
   });
 
   describe('the embedded broker produces the same history as the real server', () => {
-    it.each(wanted)('profile %s', { timeout: 900_000 }, async (profile) => {
+    it.each(profiles)('profile %s', { timeout: 900_000 }, async (profile) => {
       await expectSameHistories(profile, getSeeds(traceCounts[profile]), startEmbedded);
     });
   });
@@ -69,7 +66,7 @@ async function expectSameHistories(profile: Profile, seeds: number[], startOther
 function describeAll(differences: readonly Difference[]): string {
   const profile = differences[0]?.trace.profile ?? '';
   const lines = differences.map(({ summary }) => `  ${summary}`);
-  return `${differences.length} traces part; replay one with DIFFERENTIAL_PROFILE=${profile} TEST_SEEDS=<seed>\n${lines.join('\n')}\n`;
+  return `${differences.length} traces part; replay one with TEST_SEEDS=<seed> and -t 'profile ${profile}'\n${lines.join('\n')}\n`;
 }
 
 interface Comparison {

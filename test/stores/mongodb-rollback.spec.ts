@@ -1,5 +1,5 @@
 // @module-tag slow
-// `scripts/test-library-versions.mjs` runs this on the oldest and the newest driver.
+// `scripts/test-versions.mjs` runs this on the oldest and the newest driver.
 import { MongoClient } from 'mongodb';
 import type { ClientSession, Collection } from 'mongodb';
 import { fromMongo, MongoEventStore } from 'nestjs-stan/mongodb';

@@ -1,5 +1,5 @@
 // @module-tag slow
-// What the habits do not vary: mongoose's methods and options. `scripts/test-library-versions.mjs` runs this on each major version.
+// What the habits do not vary: mongoose's methods and options. `scripts/test-versions.mjs` runs this on each major version.
 import mongoose from 'mongoose';
 import { fromMongoose, MongoEventStore } from 'nestjs-stan/mongodb';
 import { describe, expect, it, vi } from 'vitest';

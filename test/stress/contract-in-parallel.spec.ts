@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { upTo } from '../support/contract.js';
 
-/** How many copies of the contract suite run concurrently, each with its own brokers. */
+/** How many copies of the quick contract tests run concurrently, each with its own brokers. */
 const copies = 10;
 const vitest = join(import.meta.dirname, '..', '..', 'node_modules', 'vitest', 'vitest.mjs');
 
@@ -23,7 +23,7 @@ interface Report {
 /** Runs one copy to its end; resolves with its report. */
 function runCopy(reportFile: string): Promise<Report> {
   const flags = ['run', '--project', 'contract', '--maxWorkers', '1', '--reporter', 'json', '--outputFile', reportFile];
-  const child = spawn(process.execPath, [vitest, ...flags], { stdio: 'ignore' });
+  const child = spawn(process.execPath, [vitest, ...flags, '--mode', 'quick'], { stdio: 'ignore' });
   return new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('close', () => {
@@ -36,7 +36,7 @@ function runCopy(reportFile: string): Promise<Report> {
   });
 }
 
-it(`passes the contract suite ${String(copies)} times in parallel`, async () => {
+it(`passes the quick contract tests ${String(copies)} times in parallel`, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-parallel-'));
   const reports = await Promise.all(upTo(copies).map((copy) => runCopy(join(folder, `${String(copy)}.json`))));
   const failed = reports.flatMap(({ testResults }, copy) =>

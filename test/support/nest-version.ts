@@ -5,5 +5,5 @@ import { versionAbove } from '../../lib/core/errors/installed-version.js';
 const name = '@nestjs/microservices';
 const installed = createRequire(join(process.env['TEST_DEPENDENCIES'] ?? import.meta.dirname, 'package.json'));
 
-/** The major version of Nest in this run, which scripts/test-nest-versions.mjs may have replaced. */
+/** The major version of Nest in this run, which scripts/test-versions.mjs may have replaced. */
 export const nestMajor = Number.parseInt(versionAbove(dirname(installed.resolve(name)), name)!, 10);

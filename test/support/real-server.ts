@@ -8,6 +8,7 @@ import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { freePort } from './free-port.js';
 import { fresh } from './fresh.js';
 import { ServerDatabase, sqlStoreUrl } from './postgres/server-database.js';
+import { findStackProgram } from './stack-program.js';
 import { reportStartRetry } from './start-retries.js';
 import { eventually } from './wait.js';
 
@@ -69,7 +70,7 @@ function natsServerVersion(): string {
 /** The server's binary from `.cache/bin` or the PATH, if any. `TEST_NATS_SERVER` selects another nats-server. */
 export function findRealServer(kind: ServerKind = 'stan'): string | undefined {
   const { name, version } = binaries[kind];
-  const chosen = kind === 'jetstream' ? process.env['TEST_NATS_SERVER'] : undefined;
+  const chosen = findStackProgram(name) ?? (kind === 'jetstream' ? process.env['TEST_NATS_SERVER'] : undefined);
   if (chosen) return resolve(chosen);
   for (let folder = import.meta.dirname; folder !== dirname(folder); folder = dirname(folder)) {
     // Searches upwards, because the nemesis runs a compiled copy of this file from `.cache`.

@@ -21,6 +21,6 @@ export async function retryStart<T>(what: string, start: () => Promise<T>): Prom
 export function reportStartRetry(what: string, reason: string): void {
   const line = `${what}: ${reason.replace(/\s+/g, ' ').slice(0, 200)}\n`;
   process.stderr.write(`retrying the start of ${line}`);
-  const file = process.env['TEST_RETRIES_FILE'];
-  if (file) appendFileSync(file, line);
+  const file = process.env['TEST_REPORT_FILE'];
+  if (file) appendFileSync(file, `retried the start of ${line}`);
 }

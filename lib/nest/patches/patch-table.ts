@@ -1,5 +1,5 @@
 /**
- * Every change that this package makes to an object that belongs to Nest. `scripts/test-nest-versions.mjs` tests them on the
+ * Every change that this package makes to an object that belongs to Nest. `scripts/test-versions.mjs` tests them on the
  * oldest and newest supported versions.
  */
 export const nestPatches = {

@@ -1,5 +1,4 @@
 // @module-tag slow
-// scripts/test-nest-versions.mjs also runs this file on Nest 11.
 import {
   BadRequestException,
   Catch,

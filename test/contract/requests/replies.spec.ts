@@ -1,5 +1,4 @@
 // @module-tag slow
-// scripts/test-nest-versions.mjs also runs this file on Nest 11.
 import { Catch, Controller, Inject, Scope, UseFilters, UseGuards, UseInterceptors, UsePipes } from '@nestjs/common';
 import type { CallHandler } from '@nestjs/common';
 import { CONTEXT, MessagePattern, NatsContext, NatsRecordBuilder, RpcException } from '@nestjs/microservices';

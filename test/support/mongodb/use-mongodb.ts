@@ -9,6 +9,7 @@ import type { Db } from 'mongodb';
 import { afterAll, beforeAll, describe } from 'vitest';
 import { freePort } from '../free-port.js';
 import { fresh } from '../fresh.js';
+import { findStackProgram } from '../stack-program.js';
 import { retryStart } from '../start-retries.js';
 import { eventually } from '../wait.js';
 
@@ -54,6 +55,8 @@ export function useMongo(): UsedMongo {
 
 /** From `.cache/mongodb`, where `npm run server:install` puts it, or the PATH. */
 export function findMongod(): string | undefined {
+  const chosen = findStackProgram('mongod');
+  if (chosen) return chosen;
   for (let folder = import.meta.dirname; folder !== dirname(folder); folder = dirname(folder)) {
     const cached = join(folder, '.cache', 'mongodb', 'bin', 'mongod');
     if (existsSync(cached)) return cached;

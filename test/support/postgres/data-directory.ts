@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, mkdtemp, readFile, rename, rm } from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -17,8 +17,8 @@ const run = promisify(execFile);
  */
 export async function createDataDirectory(folder: string): Promise<void> {
   const { initdb } = await findPostgresBinaries();
-  const manifest = await readFile(join(dirname(initdb), '..', '..', 'package.json'), 'utf8');
-  const { version } = JSON.parse(manifest) as { version: string };
+  const { stdout } = await run(initdb, ['--version']);
+  const version = /\d[\d.]*/.exec(stdout)![0];
   const made = join(import.meta.dirname, '../../../.cache', `postgres-${version}`);
   if (!existsSync(made)) await make(made);
   await copy(made, folder);

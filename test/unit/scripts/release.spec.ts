@@ -6,8 +6,8 @@ import { dirname, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 
-/** Releases 1.1.0 in a minimal repository with this gate. */
-function release(gate: string) {
+/** Releases 1.1.0 in a minimal repository with these scripts as `.ci/run` and `.ci/long`. */
+function release(gate: string, long = '') {
   const cwd = mkdtempSync(join(tmpdir(), 'release-'));
   cleanUpAfterTest(() => rmSync(cwd, { recursive: true }));
   const files = {
@@ -16,10 +16,9 @@ function release(gate: string) {
     'docs/reference/upgrading.md': '# Upgrading\n\n## Unreleased\n',
     'compose.yml': `image: ${['nestjs-stan-sample', '1.0.0'].join(':')}`,
     'scripts/release.mjs': readFileSync(new URL('../../../scripts/release.mjs', import.meta.url)),
-    'scripts/release-grid.mjs': '',
-    'scripts/test-released.mjs': '',
     'scripts/api-check.mjs': '',
     '.ci/run': gate,
+    '.ci/long': long,
   };
   for (const [path, content] of Object.entries(files)) {
     mkdirSync(dirname(join(cwd, path)), { recursive: true });
@@ -47,6 +46,10 @@ describe('the release script', () => {
 
   it('leaves no commit, tag or change if the gate fails', () => {
     expect(release('exit 1')).toEqual({ status: 1, head: 'Start', tags: '', changes: '' });
+  });
+
+  it('leaves no commit, tag or change if a long test fails', () => {
+    expect(release('', 'exit 1')).toEqual({ status: 1, head: 'Start', tags: '', changes: '' });
   });
 
   it('tags nothing if a file changes while the gate runs', () => {

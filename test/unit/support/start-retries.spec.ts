@@ -11,7 +11,7 @@ describe('retryStart', () => {
   beforeEach(() => {
     const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-retries-'));
     file = join(folder, 'retries.txt');
-    vi.stubEnv('TEST_RETRIES_FILE', file);
+    vi.stubEnv('TEST_REPORT_FILE', file);
     const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
     cleanUpAfterTest(() => {
       stderr.mockRestore();
@@ -23,7 +23,7 @@ describe('retryStart', () => {
   it('records each retry on one line', async () => {
     const start = vi.fn().mockRejectedValueOnce(new Error('port\nin use')).mockResolvedValue('started');
     expect(await retryStart('a server', start)).toBe('started');
-    expect(readFileSync(file, 'utf8')).toBe('a server: port in use\n');
+    expect(readFileSync(file, 'utf8')).toBe('retried the start of a server: port in use\n');
   });
 
   it('rejects with the error of the third attempt', async () => {

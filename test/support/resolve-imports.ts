@@ -1,12 +1,42 @@
+import { hash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
-import type { Plugin } from 'vitest/config';
+import type { Plugin, ViteUserConfig } from 'vitest/config';
 import pkg from '../../package.json' with { type: 'json' };
 
 const root = join(import.meta.dirname, '..', '..');
 
+// Set by scripts/test-released.mjs and scripts/test-versions.mjs.
+const { TEST_PACKAGE: appWithPackage, TEST_DEPENDENCIES: otherVersions } = process.env;
+
+/**
+ * The tests import the library by its public names, from source. Vitest passes `ssr.resolve.conditions` to Node, which
+ * adds `import` or `require` itself. With `import` listed there, pg would get pg-pool's ES module and fail.
+ */
+const source = 'nestjs-stan:source';
+const fromSource = {
+  resolve: { conditions: [source, 'node', 'import', 'module', 'default'] },
+  ssr: { resolve: { conditions: [source, 'node', 'default'], externalConditions: [source, 'node'] } },
+  // Vite's own pattern leaves `.cts` out.
+  oxc: { include: /\.([cm]?ts|[jt]sx)$/ },
+};
+
+/** Vite's settings for where the tests find the library and its dependencies. */
+export function resolveImports(): ViteUserConfig {
+  if (appWithPackage) return { plugins: [usePackageFrom(appWithPackage)] };
+  return { ...fromSource, plugins: otherVersions ? [useDependenciesFrom(otherVersions)] : [] };
+}
+
+/** Vitest's cache key misses `exports` and the compiler options, so the folder's name covers them. */
+const compilerInputs = JSON.stringify(pkg.exports) + readFileSync(join(root, 'tsconfig.json'), 'utf8');
+export const moduleCache = {
+  fsModuleCache: !otherVersions && !appWithPackage,
+  fsModuleCachePath: join(root, '.cache', 'vitest', hash('sha1', compilerInputs).slice(0, 12)),
+};
+
 /** Resolves the library's public names to the package installed in `app`. Internal modules still come from the source. */
-export function usePackageFrom(app: string): Plugin {
+function usePackageFrom(app: string): Plugin {
   const installed = createRequire(resolve(app, 'package.json'));
   const publicNames = new Map(
     Object.entries(pkg.exports).flatMap(([path, target]) =>
@@ -29,7 +59,7 @@ export function usePackageFrom(app: string): Plugin {
 }
 
 /** Resolves the dependencies of the package.json in `folder` to the copies installed there. */
-export function useDependenciesFrom(folder: string): Plugin {
+function useDependenciesFrom(folder: string): Plugin {
   const installed = createRequire(resolve(folder, 'package.json'));
   const names = Object.keys(installed('./package.json').dependencies);
   return {

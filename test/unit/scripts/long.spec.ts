@@ -1,0 +1,50 @@
+// @module-tag slow
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+
+/** A repository with these parts, in which installing and building do nothing. */
+function createRepository(parts: Record<string, string>) {
+  const cwd = mkdtempSync(join(tmpdir(), 'long-'));
+  cleanUpAfterTest(() => rmSync(cwd, { recursive: true }));
+  const write = (path: string, text: string) => writeFileSync(join(cwd, path), text, { mode: 0o755 });
+  cpSync(new URL('../../../.ci', import.meta.url), join(cwd, '.ci'), { recursive: true });
+  const functions = Object.entries(parts).map(([name, command]) => `part_${name}() { step ${name}.tests ${command}; }`);
+  write('.ci/parts.sh', functions.join('\n'));
+  write('.ci/install-tools', '');
+  write('npm', '#!/bin/sh');
+  write('.gitignore', '.cache');
+  execFileSync('git', ['init', '--quiet'], { cwd });
+  const env = { ...process.env, PATH: `${cwd}:${process.env['PATH']}` };
+  const run = (...args: string[]) => {
+    const { status, stdout } = spawnSync('bash', ['.ci/long', ...args], { cwd, env, encoding: 'utf8' });
+    return { status, ran: stdout.match(/(?<=^=== )\w+(?=\.tests)/gm) ?? [], total: stdout.split('\n').at(-2) };
+  };
+  return { run, write };
+}
+
+describe.skipIf(process.platform !== 'linux')('.ci/long (needs Linux)', () => {
+  it('with --resume, skips only the parts that have passed on the same code', () => {
+    const { run, write } = createRepository({ bad: '1 false', good: '1 true' });
+    expect(run()).toMatchObject({ status: 1, ran: ['bad', 'good'] });
+    write('CHANGELOG.md', 'A line');
+    expect(run('--resume')).toMatchObject({ status: 1, ran: ['bad'] });
+    write('index.js', '');
+    expect(run('--resume', 'good')).toMatchObject({ status: 0, ran: ['good'] });
+  });
+
+  it('counts a timeout, and a crash after passed tests, as failures', () => {
+    const { run } = createRepository({
+      crash: String.raw`1 bash -c 'printf "passed a\nskipped b\n" >>"$TEST_REPORT_FILE"; exit 1'`,
+      hang: '0.001 sleep 60',
+    });
+    expect(run()).toMatchObject({ status: 1, total: '5 passed, 2 failed, 1 skipped' });
+  });
+
+  it('rejects an unknown part', () => {
+    expect(createRepository({ good: '1 true' }).run('good', 'typo')).toMatchObject({ status: 2, ran: [] });
+  });
+});
