@@ -105,9 +105,12 @@ export class HandlerConflictError extends StanError {
 
   constructor(details: HandlerConflictDetails, options?: ErrorOptions) {
     const { firstHandler, secondHandler, subject, queueGroup, durableName } = details;
+    const subscription = `"${subject}" with queue group ${named(queueGroup)} and durable name ${named(durableName)}`;
+    const advice = 'give one of them a queueGroup or durableName of its own';
     super(
-      `${firstHandler} and ${secondHandler} both handle "${subject}" with queue group ${named(queueGroup)} and durable name ` +
-        `${named(durableName)}: each event would reach only one of them; give one of them a queueGroup or durableName of its own`,
+      firstHandler === secondHandler
+        ? `${firstHandler} is registered twice for ${subscription}: list its controller in only one module; if these are two handlers, ${advice}`
+        : `${firstHandler} and ${secondHandler} both handle ${subscription}: each event would reach only one of them; ${advice}`,
       options,
     );
     this.firstHandler = firstHandler;

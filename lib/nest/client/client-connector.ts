@@ -21,7 +21,7 @@ export class ClientConnector implements StateSource {
   private failure: ConnectFailure | undefined;
 
   constructor(
-    private readonly options: ResolvedClientOptions,
+    readonly options: ResolvedClientOptions,
     private readonly events: ClientEvents,
     private readonly client: ConnectingClient,
   ) {}

@@ -108,6 +108,14 @@ export function keepDistinct(module: DynamicModule): DynamicModule {
 }
 
 /**
+ * Like `keepDistinct()`, but Nest still merges the app's own dynamic modules that import this one, whose controllers and
+ * providers would otherwise exist twice. Nest serializes a copy of a module, so it calls `toJSON()` only for an import.
+ */
+export function keepOnlyItselfDistinct(module: DynamicModule): DynamicModule {
+  return isNest10() ? Object.defineProperty(keepDistinct({ ...module }), 'toJSON', { value: () => module }) : module;
+}
+
+/**
  * Providers that make Nest 10 call the hooks of their module last. It shuts a module down before those that import it,
  * so a client would be closed when the app publishes in `onApplicationShutdown()`.
  */

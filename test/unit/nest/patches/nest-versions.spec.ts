@@ -2,19 +2,23 @@
 import { Controller, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { HttpAdapterHost, NestFactory } from '@nestjs/core';
-import { ClientStan, StanEventPattern, StanModule, startService } from 'nestjs-stan';
+import { ClientStan, defineEvents, StanEventPattern, StanModule, startService } from 'nestjs-stan';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
+import { jetstream } from 'nestjs-stan/jetstream';
 import { StanMetricsModule } from 'nestjs-stan/prometheus';
 import { once } from 'node:events';
 import { Registry } from 'prom-client';
+import { filter, firstValueFrom } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
+import { z } from 'zod';
 
 import { onHttpListening } from '../../../../lib/nest/patches/nest-versions.js';
 import { brokers } from '../../../support/brokers.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
+import { listenerFor } from '../../../support/contract.js';
 import { startFakeApp } from '../../../support/fake-app.js';
 import { nestMajor } from '../../../support/nest-version.js';
-import { moduleOf } from '../../../support/stan-app.js';
+import { collectingLogger, moduleOf } from '../../../support/stan-app.js';
 
 async function createApp(metadata: ModuleMetadata) {
   const app = await NestFactory.create(moduleOf(metadata), { logger: false, abortOnError: false });
@@ -28,7 +32,102 @@ async function startBroker() {
   return { servers: broker.url, clusterId: broker.clusterId };
 }
 
+/** Imports each module into a feature module, and returns the client that each feature gets. */
+async function injectClients(modules) {
+  const logger = collectingLogger();
+  const imports = modules.map((module, index) => ({
+    module: moduleOf({}),
+    imports: [module],
+    providers: [{ provide: `client ${index}`, useExisting: ClientStan }],
+  }));
+  const app = await NestFactory.create(moduleOf({ imports }), { logger, abortOnError: false });
+  const clients: ClientStan[] = modules.map((_, index) => app.get(`client ${index}`));
+  cleanUpAfterTest(() => app.close());
+  return { clients, warnings: logger.lines.filter(({ text }) => text.includes('two registrations')) };
+}
+
+const registerAsync = (options) => StanModule.registerAsync({ useFactory: () => options });
+const forRootAsync = (options) => StanModule.forRootAsync({ useFactory: () => options });
+
+describe('two registrations', () => {
+  const fixed = { clusterId: 'shop', clientId: 'orders' };
+  const createSerializer = () => ({ serialize: (packet) => JSON.stringify(packet) });
+
+  it('publish to their own clusters if they differ only in a closure', async () => {
+    const connections = [await startBroker(), await startBroker()];
+    const { clients } = await injectClients(
+      connections.map((connection) => registerAsync({ ...fixed, ...connection })),
+    );
+    await Promise.all(clients.map((client) => client.emitAsync('placed', {})));
+    expect(clients.map((client) => client.unwrap().nc.currentServer.url.port)).toEqual(
+      connections.map(({ servers }) => new URL(servers).port),
+    );
+  });
+
+  it('keep their own contracts', async () => {
+    const [connection, subjects] = [await startBroker(), ['placed', 'paid']];
+    const { clients } = await injectClients(
+      subjects.map((subject) =>
+        StanModule.register({
+          ...connection,
+          clientId: () => subject,
+          contract: defineEvents({ [subject]: z.number() }),
+        }),
+      ),
+    );
+    for (const [index, subject] of subjects.entries())
+      expect(await clients[index].emitAsync(subject, 1)).toMatchObject({ subject });
+  });
+
+  it('keep their own options with one client id on JetStream', async () => {
+    const { clients } = await injectClients(
+      ['east', 'west'].map((domain) => registerAsync({ ...fixed, driver: jetstream({ domain }) })),
+    );
+    expect(new Set(clients).size).toBe(2);
+  });
+
+  it.each([
+    [2, ['orders', 'search']],
+    [1, ['orders', 'orders']],
+  ])('of forRootAsync() make %i services if the factories return %j', async (count, services) => {
+    const { clients } = await injectClients(services.map((service) => forRootAsync({ service })));
+    expect(new Set(clients).size).toBe(count);
+  });
+
+  it.each([
+    ['register()', () => StanModule.register({ ...fixed }), 0],
+    ['registerAsync()', () => registerAsync({ ...fixed }), 0],
+    ['a factory that creates a serializer', () => registerAsync({ ...fixed, serializer: createSerializer() }), 1],
+  ])('share a client only on Nest 10 if they repeat %s with a fixed id', async (_, register, warningCount) => {
+    const { clients, warnings } = await injectClients([register(), register()]);
+    expect([new Set(clients).size, warnings.length]).toEqual(nestMajor < 11 ? [1, warningCount] : [2, 0]);
+  });
+
+  it("do not keep Nest 10 from merging the app's own modules that import them", async () => {
+    const [module, useFactory] = [moduleOf({}), vi.fn(() => ({}))];
+    const wrap = () => ({ module, imports: [registerAsync(fixed)], providers: [{ provide: 'own', useFactory }] });
+    await createApp({ imports: [wrap(), wrap()] });
+    expect(useFactory).toHaveBeenCalledTimes(nestMajor < 11 ? 1 : 2);
+  });
+});
+
 describe('on every version of Nest', () => {
+  it.each([
+    ['forRoot', (connection) => StanModule.forRoot({ service: 'orders', ...connection })],
+    ['register', (connection) => StanModule.register({ clientId: 'orders', ...connection })],
+  ])('onApplicationBootstrap() can wait until the client of %s() is connected', async (_, createModule) => {
+    const record = vi.fn();
+    const useFactory = ({ status }: ClientStan) => ({
+      onApplicationBootstrap: () => firstValueFrom(status.pipe(filter((value) => value === 'connected'))).then(record),
+    });
+    const app = await createApp({
+      imports: [createModule(await startBroker())],
+      providers: [{ provide: 'hooks', inject: [ClientStan], useFactory }],
+    });
+    await app.init();
+    expect(record).toHaveBeenCalledOnce();
+  });
+
   it.each([
     ['forRoot', (connection) => StanModule.forRoot({ service: 'orders', ...connection })],
     ['register', (connection) => StanModule.register({ clientId: 'orders', ...connection })],
@@ -44,6 +143,15 @@ describe('on every version of Nest', () => {
     await app.init();
     await app.close();
     expect(record).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ guid: expect.any(String) }));
+  });
+
+  it('the start names a controller that is listed in two modules', async () => {
+    const controllers = [listenerFor('placed', {}, () => undefined)];
+    const stan = StanModule.forRoot({ service: 'orders', ...(await startBroker()) });
+    const app = await createApp({ imports: [stan, moduleOf({ controllers })], controllers });
+    await expect(startService(app, { enableShutdownHooks: false })).rejects.toThrow(
+      /^Listener.handle is registered twice.*only one module/,
+    );
   });
 
   it('startService() does not repeat the hooks of an initialized app', async () => {
