@@ -47,9 +47,10 @@ class HandlerRuns {
       this.thrown.delete(key);
       // A transaction is repeated after a conflict.
       this.undecided.delete(delivery);
+      let returnedException: unknown;
       try {
-        // Streams and generators are consumed here, so the server receives no result.
-        await untilComplete(await callback(data, context));
+        // Streams and generators are consumed here, so the server receives only a result that it warns about.
+        await untilComplete(await callback(data, context), (_name, exception) => (returnedException = exception));
       } catch (error) {
         if (delivery.abortedBy === undefined) {
           this.thrown.add(key);
@@ -59,7 +60,7 @@ class HandlerRuns {
       }
       if (transaction === undefined && delivery.abortedBy === undefined) this.watcher.handled(data, context);
       else this.undecided.set(delivery, { key, data, context });
-      return undefined;
+      return returnedException;
     };
     // Nest stores a handler's metadata on the function itself.
     return Object.assign(run, callback) as MessageHandler;

@@ -13,6 +13,7 @@ import { runBetweenHooks } from './processing-hooks.js';
 import type { ProcessingHooks } from './processing-hooks.js';
 import type { SubscribableHandler } from './subscribable-handler.js';
 import { untilComplete } from './until-complete.js';
+import type { OnException } from './until-complete.js';
 
 /** Runs the handlers of a server, between Nest's processing hooks if the app has set any. */
 export class HandlerRunner {
@@ -53,13 +54,13 @@ export class HandlerRunner {
    * would otherwise commit half a job.
    */
   private runToEnd(
-    { handler, filterWarnings }: ObservedHandler,
+    observed: ObservedHandler,
     data: unknown,
     context: StanContext,
     delivery: HandlerDelivery,
   ): Promise<void> | undefined {
     delivery.handlerCalled();
-    const outcome = this.runWithHooks(handler, data, context);
+    const outcome = this.runWithHooks(observed, data, context);
     if (outcome === undefined) {
       delivery.handlerReturned();
       return undefined;
@@ -71,14 +72,14 @@ export class HandlerRunner {
         const rerun = context.batchRun?.ended(false);
         if (rerun !== undefined) return rerun;
         delivery.handlerReturned();
-        filterWarnings.onSuccess(context);
+        observed.filterWarnings.onSuccess(context);
         return undefined;
       },
       (error: unknown) => {
         context.isAwaited = false;
         const rerun = context.batchRun?.ended(true);
         if (rerun !== undefined) return rerun;
-        filterWarnings.onFailure(context, error);
+        observed.filterWarnings.onFailure(context, error);
         throw delivery.handlerThrew(error);
       },
     );
@@ -104,10 +105,10 @@ export class HandlerRunner {
     };
   }
 
-  private runWithHooks(handler: SubscribableHandler, data: unknown, context: StanContext): Promise<void> | undefined {
+  private runWithHooks(observed: ObservedHandler, data: unknown, context: StanContext): Promise<void> | undefined {
     const hooks = this.setup.hooks();
-    if (hooks === undefined) return callHandler(handler, data, context);
-    return runBetweenHooks(hooks, context, () => callHandler(handler, data, context));
+    if (hooks === undefined) return callHandler(observed, data, context);
+    return runBetweenHooks(hooks, context, () => callHandler(observed, data, context));
   }
 }
 
@@ -130,11 +131,12 @@ export interface ObservedHandler {
   readonly filterWarnings: FilterWarnings;
   /** Called by `context.ack()`, also after the run has ended. Never throws. */
   readonly onAck: (delivery: HandlerDelivery) => void;
+  readonly onReturnedException: OnException;
 }
 
 /** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */
 function callHandler(
-  { callback, options: { ackWaitMs, timeoutMs } }: SubscribableHandler,
+  { handler: { callback, options }, onReturnedException }: ObservedHandler,
   data: unknown,
   context: StanContext,
 ): Promise<void> | undefined {
@@ -142,14 +144,15 @@ function callHandler(
     const direct = getDirectCall(callback);
     if (direct !== undefined) {
       const result = direct(data, context);
-      return isThenable(result) ? Promise.resolve(result).then(untilComplete) : untilComplete(result);
+      if (!isThenable(result)) return untilComplete(result, onReturnedException);
+      return Promise.resolve(result).then((value) => untilComplete(value, onReturnedException));
     }
     const returned: unknown = callback(data, context);
     // With `timeoutMs`, a method that outlives its interceptor is aborted and awaited like any other.
-    const limitMs = timeoutMs === undefined ? ackWaitMs : undefined;
+    const limitMs = options.timeoutMs === undefined ? options.ackWaitMs : undefined;
     // `then()` of a Promise subclass may return anything; `Promise.resolve()` normalizes that.
     return Promise.resolve(returned).then(
-      (result) => untilMethodEnds(context, limitMs, untilComplete(result)),
+      (result) => untilMethodEnds(context, limitMs, untilComplete(result, onReturnedException)),
       (error: unknown) => failOnceMethodEnds(context, limitMs, error),
     );
   } catch (error) {

@@ -10,6 +10,7 @@ import type { SubscribableHandler } from './subscribable-handler.js';
 /** Warns about handlers and events that were written for another NATS client, and behave differently here. */
 export class SwitchingWarnings {
   private readonly ackWarnings = new WarningFilter();
+  private readonly returnWarnings = new WarningFilter();
   private readonly packetWarning = new WarningFilter();
 
   constructor(private readonly warn: (text: string) => void) {}
@@ -26,6 +27,12 @@ export class SwitchingWarnings {
       `${name} calls context.ack(), but has no ackMode, so each event is acked when the handler returns, even without ` +
         `that call; ${advice}`,
     );
+  }
+
+  /** Warns once per method. The text of the exception is left out, since no exception filter has seen it. */
+  onReturnedException({ name }: SubscribableHandler, exceptionName: string): void {
+    if (this.returnWarnings.allows(name))
+      this.warn(`${name} returned a ${exceptionName}, which counts as a success; throw it instead`);
   }
 
   /** Checks a payload that was parsed without a deserializer. Warns once, since that option applies to all handlers. */

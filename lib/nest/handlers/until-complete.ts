@@ -1,6 +1,8 @@
 import { from, isObservable } from 'rxjs';
 import type { ObservableInput } from 'rxjs';
 
+import { hasBrand } from '../../core/errors/base.js';
+
 /** The interop key of observables from other libraries, and from other copies of rxjs. */
 const observableKey = (Symbol as { readonly observable?: symbol }).observable ?? '@@observable';
 
@@ -8,23 +10,29 @@ const observableKey = (Symbol as { readonly observable?: symbol }).observable ??
  * Waits for the work that a handler returned: an observable until it completes, an iterator or async iterable
  * (including Node and web streams) until it ends, and recursively for the values they yield. Returns undefined for any
  * other value, and rejects if the work fails.
+ * @param onException - called for a value that has an effect only if it is thrown
  */
-export function untilComplete(result: unknown): Promise<void> | undefined {
+export function untilComplete(result: unknown, onException: OnException): Promise<void> | undefined {
   if (typeof result !== 'object' || result === null) return undefined;
-  if (isObservable(result) || hasMethod(result, observableKey)) return untilStreamEnds(result);
-  if (hasMethod(result, Symbol.asyncIterator)) return untilIterated(result as AsyncIterable<unknown>);
+  if (isObservable(result) || hasMethod(result, observableKey)) return untilStreamEnds(result, onException);
+  if (hasMethod(result, Symbol.asyncIterator)) return untilIterated(result as AsyncIterable<unknown>, onException);
   // An array or a map is a value; an iterator is work that is not done yet.
   if (hasMethod(result, Symbol.iterator) && hasMethod(result, 'next'))
-    return untilIterated(result as Iterable<unknown>);
+    return untilIterated(result as Iterable<unknown>, onException);
+  for (const name of exceptionNames) if (hasBrand(result, name)) onException(name, result);
   return undefined;
 }
 
-function untilStreamEnds(stream: object): Promise<void> {
+export type OnException = (name: string, exception: object) => void;
+
+const exceptionNames = ['RetryLaterException', 'NonRetriableException'] as const;
+
+function untilStreamEnds(stream: object, onException: OnException): Promise<void> {
   return new Promise((resolve, reject) => {
     const inner: Promise<void>[] = [];
     from(stream as ObservableInput<unknown>).subscribe({
       next: (value) => {
-        const end = untilComplete(value);
+        const end = untilComplete(value, onException);
         if (end === undefined) return;
         inner.push(end);
         end.catch(reject);
@@ -35,8 +43,11 @@ function untilStreamEnds(stream: object): Promise<void> {
   });
 }
 
-async function untilIterated(iterable: AsyncIterable<unknown> | Iterable<unknown>): Promise<void> {
-  for await (const value of iterable) await untilComplete(value);
+async function untilIterated(
+  iterable: AsyncIterable<unknown> | Iterable<unknown>,
+  onException: OnException,
+): Promise<void> {
+  for await (const value of iterable) await untilComplete(value, onException);
 }
 
 function hasMethod(value: object, name: PropertyKey): boolean {

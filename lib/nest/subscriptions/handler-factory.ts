@@ -102,6 +102,7 @@ export class HandlerFactory {
         ),
         filterWarnings: new FilterWarnings(handler.name, (text) => this.context.events.log.warn(text)),
         onAck: (delivery) => switching.checkAck(handler, delivery),
+        onReturnedException: (name) => switching.onReturnedException(handler, name),
       };
       return observed;
     };

@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { Controller } from '@nestjs/common';
-import { defineEvents } from 'nestjs-stan';
+import { defineEvents, NonRetriableException, RetryLaterException } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
+import { of } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { listenerFor } from '../../../support/contract.js';
@@ -102,4 +103,13 @@ describe("a packet of Nest's NATS transport", () => {
       expect((await handleTwice(() => undefined, { payload })).warnings()).toEqual([]);
     },
   );
+});
+
+it.each([
+  ['a RetryLaterException', () => new RetryLaterException(1_000)],
+  ['a promise of a RetryLaterException', () => Promise.resolve(new RetryLaterException(1_000))],
+  ['an observable of a NonRetriableException', () => of(new NonRetriableException('no'))],
+])('a handler that returns %s succeeds, with one warning', async (name, handle) => {
+  const { warnings } = await handleTwice(handle);
+  expect(warnings()).toEqual([expect.stringMatching(`^Listener.handle returned a ${name.split(' ').at(-1)}.*throw`)]);
 });
