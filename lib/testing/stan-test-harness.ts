@@ -68,6 +68,12 @@ export class StanTestHarness {
    * Starts a broker on a free port, then the app, and resolves once the app is listening. If it rejects, everything is
    * closed.
    */
+  static start(
+    options: Omit<StanTestHarnessOptions, 'broker'> & { readonly broker?: StanTestHarnessOptions['broker'] | 'stan' },
+  ): Promise<StanTestHarness>;
+  /** Starts a broker and the app. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- `Parameters<typeof start>` reads the last overload
+  static start(options: StanTestHarnessOptions): Promise<StanTestHarness>;
   static async start(
     options: Omit<StanTestHarnessOptions, 'broker'> & { readonly broker?: StanTestHarnessOptions['broker'] | 'stan' },
   ): Promise<StanTestHarness> {
