@@ -99,7 +99,12 @@ function truncate(text: string, length: number): string {
  * an HTTP client's error contain its request, with the credentials.
  */
 function toJson(root: unknown, isNested = false): string | undefined {
-  const reduce = (value: unknown): unknown => (isError(value) ? reduceError(value, isNested) : value);
+  return stringifyReplacingErrors(root, (error) => reduceError(error, isNested));
+}
+
+/** Like `JSON.stringify()`, but replaces each error before its `toJSON()` is called. */
+export function stringifyReplacingErrors(root: unknown, replace: (error: Error) => object): string | undefined {
+  const reduce = (value: unknown): unknown => (isError(value) ? replace(value) : value);
   // One copy per object, so that JSON.stringify() still detects a cycle.
   const copies = new Map<object, object>();
   return JSON.stringify(reduce(root), (_key, given: unknown) => {
@@ -122,7 +127,10 @@ function reduceError(error: NestedError, isNested: boolean): object {
     typeof error.toJSON === 'function'
       ? readMaskedFields(error)
       : { message: errorDetail(error, (details) => (isNested ? undefined : toJson(details, true))) ?? error.message };
-  const fields = Object.entries({ name: error.name, code, message });
+  // A subclass inherits the name "Error", and without a message only its class explains the failure.
+  const hasMessage = typeof message === 'string' && message !== '';
+  const name = hasMessage || error.name !== 'Error' ? error.name : error.constructor.name || error.name;
+  const fields = Object.entries({ name, code, message });
   return Object.fromEntries(fields.filter(([, field]) => typeof field === 'string' || typeof field === 'number'));
 }
 
@@ -206,9 +214,16 @@ function describeString(value: string): string {
 
 function describeObject(value: object): string {
   if (Array.isArray(value)) return `an array of ${value.length}`;
-  if (value instanceof Date) return Number.isNaN(value.getTime()) ? 'an invalid Date' : value.toISOString();
+  if (value instanceof Date) return isInvalidDate(value) ? 'an invalid Date' : value.toISOString();
   if (value instanceof Error) return shorten(`${value.name}: ${value.message}`);
-  return shorten(`{ ${Object.keys(value).join(', ')} }`);
+  const keys = Object.keys(value).map((key) =>
+    isInvalidDate(Object.getOwnPropertyDescriptor(value, key)?.value) ? `${key}: an invalid Date` : key,
+  );
+  return shorten(`{ ${keys.join(', ')} }`);
+}
+
+function isInvalidDate(value: unknown): boolean {
+  return types.isDate(value) && Number.isNaN(value.getTime());
 }
 
 function shorten(text: string, maxLength = maxShownLength): string {

@@ -437,3 +437,9 @@ describe('a replayed dead letter', () => {
     expect([runs, replay!.acks, started.driver.attempts]).toEqual([0, 1, []]);
   });
 });
+
+it('says that the date in startAt is invalid', () => {
+  expect(() => makeServer({ subscription: { startAt: { time: new Date('') } } })).toThrow(
+    'got { time: an invalid Date }',
+  );
+});

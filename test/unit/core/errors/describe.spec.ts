@@ -134,3 +134,9 @@ it('shows the details of a Nest exception inside a thrown object', () => {
   const error = Object.assign(new Error('Bad Request Exception'), { getResponse });
   expect(errorText({ error })).toBe('{"error":{"name":"Error","message":"email invalid"}}');
 });
+
+it('names the class of a nested error that shows no message', () => {
+  class OutOfStock extends Error {}
+  const masked = Object.assign(new OutOfStock('secret'), { toJSON: () => ({ detail: 'secret' }) });
+  expect(errorText([new OutOfStock(), masked])).toBe('[{"name":"OutOfStock","message":""},{"name":"OutOfStock"}]');
+});
