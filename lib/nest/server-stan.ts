@@ -3,6 +3,7 @@ import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs
 import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
+import { warnOfOldNode } from '../core/environment/node-version.js';
 import { NotConnectedError } from '../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
@@ -47,6 +48,7 @@ export class ServerStan extends NestServer<StanServerEvents, StanStatus> impleme
   constructor(options: StanServerOptions, makeDriver?: (options: ResolvedConnectionOptions, clock: Clock) => Driver) {
     super();
     addStatusSubject(this);
+    warnOfOldNode((text) => this.logger.warn(text));
     const resolved = resolveServerOptions(options, stanOptionNames);
     this.serverEvents = new ServerEvents(
       resolved,
