@@ -4,6 +4,7 @@ import { lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
+import { warnOfOldNode } from '../core/environment/node-version.js';
 import { DrainTimeoutError, NotConnectedError, StanClosedError } from '../core/errors/connection.js';
 import { getMetricsHooks } from '../core/observe/metrics-hooks.js';
 import type { RequestListener } from '../core/observe/metrics-hooks.js';
@@ -77,6 +78,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   ) {
     super();
     addStatusSubject(this);
+    warnOfOldNode((text) => this.logger.warn(text));
     this.options = resolveClientOptions(options, stanOptionNames);
     this.logger.wantFields(this.options.logFields);
     this.clientEvents = new ClientEvents(this.options.connection, this.logger);
@@ -90,6 +92,14 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const metrics = getMetricsHooks(this.options.telemetry);
     if (metrics !== undefined) this.requestListeners.add(metrics.onRequest);
     registerIdleClient(this.options.connection);
+    for (const [name, caller] of [
+      ['dispatchEvent', 'emit'],
+      ['publish', 'send'],
+    ] as const)
+      if (this[name] !== ClientStan.prototype[name])
+        this.logger.warn(
+          `${new.target.name} overrides ${name}(), which ClientStan never calls; override ${caller}() and ${caller}Async() instead`,
+        );
   }
 
   /** Emits the current connection status, then each change. */
@@ -271,7 +281,9 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   }
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {
-    const subscription = (this as ClientStan).send<unknown>(packet.pattern, packet.data).subscribe({
+    // Nest's callback calls `serializeResponse()` and `serializeError()` itself.
+    const sender = { ...this.requestSender, hooks: undefined };
+    const subscription = sendRequest(sender, { ...packet, options: undefined, isStream: true }).subscribe({
       next: (response) => callback({ response }),
       error: (err: unknown) => callback({ err, isDisposed: true }),
       complete: () => callback({ isDisposed: true }),
@@ -332,6 +344,10 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
+      hooks: {
+        serializeResponse: (response): unknown => this.serializeResponse(response),
+        serializeError: (err): unknown => this.serializeError(err),
+      },
       listeners: this.requestListeners,
       attributes: { clientId: connection.clientId, ...getServerAddress(connection.servers) },
       contracts: mergeRequestContracts(requests),

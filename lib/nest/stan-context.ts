@@ -124,9 +124,10 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
     return this.mergedHeaders;
   }
 
-  /** One header, or `undefined`. */
+  /** One header, or `undefined`. The name is case-insensitive. */
   getHeader(name: string): string | undefined {
-    return this.getHeaders().get(name);
+    const headers = this.getHeaders();
+    return headers.get(name) ?? headers.get(name.toLowerCase());
   }
 
   /** The id that the publisher gave the event, or `undefined`. */

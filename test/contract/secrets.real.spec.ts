@@ -1,12 +1,12 @@
 // Plants a marker as the secret of a running service, and searches all its output. test/unit/secrets.spec.ts does the
 // same for every connection setting that is malformed or cannot connect.
 import { inspect } from 'node:util';
-import { Controller, HttpException } from '@nestjs/common';
+import { Controller, HttpException, UseFilters } from '@nestjs/common';
 import { MessagePattern, RpcException } from '@nestjs/microservices';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { NonRetriableException, RetryLaterException, startService } from 'nestjs-stan';
 import { Registry } from 'prom-client';
-import { lastValueFrom } from 'rxjs';
+import { lastValueFrom, throwError } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
 import { openTelemetry } from '../../lib/telemetry/opentelemetry/index.js';
 import { StanMetricsModule } from '../../lib/telemetry/prometheus/index.js';
@@ -43,11 +43,31 @@ const failures: unknown[] = [
   error,
 ];
 
+/** The caller of a request gets these, but not the errors within them. */
+const rejections = [
+  new HttpException('declined', 402, { cause: error }),
+  new HttpException({ results: [{ error }] }, 402),
+  new HttpException(error, 402),
+  Object.assign(new HttpException('declined', 402), { config: error.config }),
+];
+const replied = [...rejections, failures[0], failures[1], error];
+
 @Controller()
 class Quotes {
   @MessagePattern('quote')
   quote(): never {
     throw failures[0];
+  }
+
+  @MessagePattern('quote.wrapped')
+  wrapped(index: number): never {
+    throw new RpcException(replied[index]);
+  }
+
+  @MessagePattern('quote.forwarded')
+  @UseFilters({ catch: (exception) => throwError(() => exception) })
+  forwarded(index: number): never {
+    throw replied[index];
   }
 }
 
@@ -94,12 +114,18 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s whose errors cont
       await emitAll(client, 'charge', upTo(failures.length));
       await Promise.all(['refund', 'sms'].map((subject) => client.emitAsync(subject, {})));
       await expect(lastValueFrom(client.send('quote', {}))).rejects.toMatchObject({ message: 'Internal server error' });
+      const replies = await Promise.all(
+        ['quote.wrapped', 'quote.forwarded'].flatMap((subject) =>
+          replied.map((_, index) => client.sendAsync(subject, index).catch((reply: unknown) => reply)),
+        ),
+      );
+      expect(replies.filter(({ status }) => status === 402)).toHaveLength(2 * rejections.length);
       await eventually(() => deadLetters.length === failures.length);
       await eventually(async () => toText(await health.check()).includes('declined'));
 
       const lines = commands.flatMap((line) => [line, `${line} --json`]);
       const outputs = await Promise.all(lines.map((line) => runCommand(broker, ...line.split(' '))));
-      const searched = { ...(await read()), deadLetters, outputs };
+      const searched = { ...(await read()), deadLetters, outputs, replies };
       await server.close();
       await eventually(() => health.isHealthy().stan.status === 'down');
       const leaks = Object.entries({ ...searched, duringOutage: await read() }).filter(([, found]) =>

@@ -105,9 +105,10 @@ class CustomEncoder implements Encoder {
 
   /** Bytes and strings are the payload itself; a packet, as Nest's serializers return it, holds the data to encode. */
   private toBytes(subject: string, data: unknown, output: unknown): EncodedData {
-    if (output instanceof Uint8Array) return output;
-    if (typeof output === 'string') return encodeText(output);
-    return encodeJson(this.unwrap(subject, data, output), this.warnOnce, subject);
+    if (!(output instanceof Uint8Array) && typeof output !== 'string')
+      return encodeJson(this.unwrap(subject, data, output), this.warnOnce, subject);
+    if (this.warnOnce !== undefined) checkForeignRecord(subject, data, 'the serializer gets', this.warnOnce);
+    return typeof output === 'string' ? encodeText(output) : output;
   }
 
   private unwrap(subject: string, data: unknown, output: unknown): unknown {
@@ -219,19 +220,23 @@ const foreignRecords: ReadonlySet<unknown> = new Set(['NatsRecord', 'RmqRecord',
 
 /** Warns about data whose JSON is not the value that it wraps. */
 function checkWrapper(subject: string, data: object, warnOnce: WarnOnce): void {
-  const name = (data.constructor as { readonly name?: string } | undefined)?.name;
-  const start = `the data for "${subject}" is`;
   if (ArrayBuffer.isView(data)) {
     const advice = 'to publish the bytes themselves, set a serializer that returns them, and a deserializer';
-    warnOnce(subject, 'bytes', `${start} binary, and is stored as JSON with a number for each element; ${advice}`);
-  } else if (foreignRecords.has(name)) {
-    const advice = 'use StanRecordBuilder, or the options of emitAsync()';
     warnOnce(
       subject,
-      String(name),
-      `${start} another transport's ${String(name)}, so handlers get the record itself; ${advice}`,
+      'bytes',
+      `the data for "${subject}" is binary, and is stored as JSON with a number for each element; ${advice}`,
     );
-  }
+  } else checkForeignRecord(subject, data, 'handlers get', warnOnce);
+}
+
+function checkForeignRecord(subject: string, data: unknown, receiver: string, warnOnce: WarnOnce): void {
+  const name = (data as { readonly constructor?: { readonly name?: string } } | null | undefined)?.constructor?.name;
+  if (name === undefined || !foreignRecords.has(name)) return;
+  const text =
+    `the data for "${subject}" is another transport's ${name}, so ${receiver} the record itself; ` +
+    'use StanRecordBuilder, or the options of emitAsync()';
+  warnOnce(subject, name, text);
 }
 
 export function toSerializationError(

@@ -13,7 +13,9 @@ import {
   internalErrorMessage,
   isPublicException,
   isRequestContext,
+  isRpcException,
   recordException,
+  toClientErrorReply,
   toErrorReply,
 } from './request-exceptions.js';
 
@@ -39,7 +41,8 @@ export function patchBaseExceptionFilter(prototype: object): void {
           recordException(context, exception);
           const isOverridden =
             Reflect.get(this as object, unknownErrorMethod) !== Reflect.get(prototype, unknownErrorMethod);
-          if (!isOverridden) return failWith(toErrorReply(internalErrorMessage));
+          const reply = isRpcException(exception) ? toClientErrorReply(exception.getError()) : undefined;
+          if (!isOverridden) return failWith(reply ?? toErrorReply(internalErrorMessage));
         }
         return original.call(this, exception, host, ...rest);
       },

@@ -1,4 +1,6 @@
-import { isError } from '../../core/errors/describe.js';
+import type { HttpException } from '@nestjs/common';
+
+import { isError, stringifyReplacingErrors } from '../../core/errors/describe.js';
 
 /** Where the context of a request keeps its exceptions. A symbol, since apps log the context as JSON. */
 export const exceptionsKey = Symbol('nestjs-stan.exceptions');
@@ -27,6 +29,35 @@ export function takeExceptions(context: RequestContext): unknown[] {
 /** Whether the caller may read an exception. An `Error` that it wraps may have secrets in its fields. */
 export function isPublicException(exception: unknown): boolean {
   return isRpcException(exception) && !isError(exception.getError());
+}
+
+/** The `err` of a reply for what an exception filter has failed with; `undefined` if the caller must not read it. */
+export function toPublicError(thrown: unknown): unknown {
+  if (!isError(thrown) || isPublicException(thrown)) return thrown;
+  if (!isRpcException(thrown)) return toClientErrorReply(thrown);
+  const error = toClientErrorReply(thrown.getError());
+  return error === undefined ? undefined : { error, message: error['message'] };
+}
+
+/**
+ * The fields of an `HttpException` with a status below 500, which is written for the caller; otherwise `undefined`. Its
+ * cause and the errors in its response may have secrets, so the cause is left out and each error becomes `{}`.
+ */
+export function toClientErrorReply(exception: unknown): Readonly<Record<string, unknown>> | undefined {
+  try {
+    if (!isHttpException(exception) || !(exception.getStatus() < 500)) return undefined;
+    const [response, status, name] = [exception.getResponse(), exception.getStatus(), exception.name];
+    // Nest copies the message from the response.
+    const reply = { response, status, message: isError(response) ? name : exception.message, name };
+    return JSON.parse(stringifyReplacingErrors(reply, () => ({})) ?? '') as Record<string, unknown>;
+  } catch {
+    // JSON cannot carry the response.
+    return undefined;
+  }
+}
+
+function isHttpException(exception: unknown): exception is HttpException {
+  return isError(exception) && 'getStatus' in exception && 'getResponse' in exception;
 }
 
 /** Not `instanceof`: the app may run on another copy of Nest. */

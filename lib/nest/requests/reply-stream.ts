@@ -3,16 +3,15 @@ import { isObservable, Subject, takeUntil } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { Driver } from '../../core/driver/driver.js';
-import { isError } from '../../core/errors/describe.js';
 import { InvalidReplyError, InvalidRequestError } from '../../core/errors/requests.js';
 import type { PacketEncoder } from '../../core/payload/packet-encoder.js';
 import { queueMicrotask, systemClock } from '../../core/util/clock.js';
 import {
   internalErrorMessage,
   isInternalErrorReply,
-  isPublicException,
   takeExceptions,
   toErrorReply,
+  toPublicError,
 } from '../patches/request-exceptions.js';
 import type { RequestFailure } from './request-failure.js';
 import type { RequestHandler } from './request-handlers.js';
@@ -77,8 +76,7 @@ export class ReplyStream {
       error: (error: unknown) => {
         this.flush();
         if (error instanceof ValidationFailure) this.rejectInvalid(error.cause);
-        else if (isForCaller(error)) this.rejectWith(error);
-        else this.rejectInternal(error);
+        else this.rejectWith(error);
       },
       complete: () => this.complete(this.held),
     });
@@ -104,8 +102,15 @@ export class ReplyStream {
     this.write({ response: last?.response, isDisposed: true }, failure);
   }
 
-  /** Sends the error that the exception filters have chosen. */
-  private rejectWith(err: unknown): void {
+  /** Sends the error that the exception filters have chosen, if the caller may read it. */
+  private rejectWith(thrown: unknown): void {
+    const err = toPublicError(thrown);
+    // A caller would take a falsy `err` for a success.
+    const isForCaller = Boolean(err);
+    if (!isForCaller) {
+      this.rejectInternal(thrown);
+      return;
+    }
     const [error = err, ...replacements] = takeExceptions(this.context);
     const kind = isInternalErrorReply(err) ? 'internal' : 'rejected';
     this.write(toErrorPacket(err), { kind, error, replacements });
@@ -184,8 +189,3 @@ function toErrorPacket(err: unknown): Packet {
 }
 
 const internalErrorPacket = toErrorPacket(toErrorReply(internalErrorMessage));
-
-/** Exception filters fail with the plain value or the `RpcException` that the caller should get. */
-function isForCaller(error: unknown): boolean {
-  return isError(error) ? isPublicException(error) : Boolean(error);
-}

@@ -4,6 +4,7 @@ import { defaultIfEmpty, fromEvent, identity, Observable, share } from 'rxjs';
 import type { Observer, TeardownLogic } from 'rxjs';
 
 import type { HeaderList } from '../../core/driver/core-nats.js';
+import { isError } from '../../core/errors/describe.js';
 import type { RequestListener, RequestOutcome } from '../../core/observe/metrics-hooks.js';
 import type { SafeTelemetry } from '../../core/observe/telemetry.js';
 import { assertKnownOptions, readKnownOptions } from '../../core/options/read-options.js';
@@ -24,17 +25,28 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
     const request = toOutgoingRequest(sender, call);
     const { subject, headers, signal } = request;
     signal?.throwIfAborted();
-    const { telemetry, listeners } = sender;
+    const { telemetry, listeners, hooks } = sender;
     const scope = new AsyncResource('StanRequest');
     let outcome: RequestOutcome = 'cancelled';
+    const notify = (action: () => void): void =>
+      scope.runInAsyncScope(() => {
+        try {
+          action();
+        } catch (error) {
+          // A hook has thrown.
+          subscriber.error(error);
+        }
+      });
     const observer: Observer<unknown> = {
       next: (value) => {
         outcome = 'succeeded';
-        scope.runInAsyncScope(() => subscriber.next(value));
+        const isReply = call.isStream || value !== undefined;
+        notify(() => subscriber.next(hooks !== undefined && isReply ? hooks.serializeResponse(value) : value));
       },
       error: (error: unknown) => {
         outcome = classifyRequestError(error);
-        scope.runInAsyncScope(() => subscriber.error(error));
+        // The `err` of a reply is parsed JSON. An `Error` comes from this client, and keeps its type and code.
+        notify(() => subscriber.error(hooks === undefined || isError(error) ? error : hooks.serializeError(error)));
       },
       complete: () => {
         outcome = 'succeeded';
@@ -100,6 +112,12 @@ interface RequestCall extends Pick<OutgoingRequest, 'pattern' | 'data' | 'isStre
   readonly options: StanSendOptions | undefined;
 }
 
+/** The methods of Nest's `ClientProxy` with which a subclass converts replies. */
+interface ReplyHooks {
+  serializeResponse(response: unknown): unknown;
+  serializeError(err: unknown): unknown;
+}
+
 /**
  * The options of one request.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
@@ -130,6 +148,7 @@ export class StanSendOptions {
 /** What a request needs of its `ClientStan`. */
 export interface RequestSender {
   readonly timeoutMs: number;
+  readonly hooks: ReplyHooks | undefined;
   readonly contracts: ReadonlyMap<string, RequestRules>;
   readonly telemetry: SafeTelemetry | undefined;
   readonly attributes: Pick<RequestAttributes, 'clientId' | 'serverAddress' | 'serverPort'>;

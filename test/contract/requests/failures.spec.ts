@@ -1,5 +1,6 @@
 // @module-tag slow
 import {
+  BadGatewayException,
   BadRequestException,
   Catch,
   Controller,
@@ -83,7 +84,8 @@ contract(
         const cases: Record<string, Respond> = {
           'email must be an email': validate,
           'no such seat': throwing(new NotFoundException('no such seat')),
-          'seat is empty': throwing(new RpcException(new BadRequestException(['seat is empty']))),
+          'seat is empty': throwing(new RpcException(new BadGatewayException(['seat is empty']))),
+          'too big': throwing(new RpcException(new BadRequestException({ message: 'too big', seat: 1n }))),
           'query failed; caused by Error: timeout': throwing(
             new Error('query failed', { cause: new Error('timeout') }),
           ),
@@ -104,6 +106,12 @@ contract(
             expect.stringContaining(`Responder.respond failed: ${key} (request to "${subject}")`),
           ),
         );
+      });
+
+      it('passes a 404 in an RpcException to the caller, and logs nothing', async () => {
+        const { ask, lines } = await start(throwing(new RpcException(new NotFoundException('no seat'))), filter);
+        await expect(ask()).rejects.toMatchObject({ status: 404, message: 'no seat', response: { statusCode: 404 } });
+        expect(lines('error')).toEqual([]);
       });
 
       it('passes an RpcException to the caller, and logs nothing', async () => {
@@ -198,6 +206,15 @@ contract(
     });
 
     describe('sendAsync()', () => {
+      it.each([
+        ['serializeResponse', () => 1],
+        ['serializeError', throwing(new RpcException('sold out'))],
+      ])('rejects with the error that %s() throws', async (hook, respond) => {
+        const [{ ask, client }, error] = [await start(respond), new NotFoundException()];
+        Object.assign(client, { [hook]: throwing(error) });
+        await expect(ask()).rejects.toBe(error);
+      });
+
       it('resolves with the value, the last value of an observable, or undefined', async () => {
         const results = [0, null, undefined, EMPTY, of(1, 2)];
         const { ask } = await start((index: number) => results[index]);

@@ -24,6 +24,7 @@ describe('createStanContext', () => {
     const context = createStanContext({ ...event, id: 'a', key: '42', headers: { tenant: 'x' }, signal, transaction });
     expect(context.toJSON()).toMatchObject(event);
     expect([context.getEventId(), context.getKey(), context.getHeader('tenant')]).toEqual(['a', '42', 'x']);
+    expect(context.getHeader('Tenant')).toBe('x');
     expect(context.isRedelivered()).toBe(true);
     expect(context.signal).toBe(signal);
     expect(context.getTransaction()).toBe(transaction);

@@ -1,0 +1,36 @@
+// Warnings for code that was written for the client of Nest's NATS transport.
+import { Logger } from '@nestjs/common';
+import { NatsRecord } from '@nestjs/microservices';
+import { ClientStan } from 'nestjs-stan';
+import { expect, it, vi } from 'vitest';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { FakeDriver } from '../../support/fake-driver.js';
+
+function createClient(Client: typeof ClientStan, options = {}) {
+  const warn = vi.spyOn(Logger.prototype, 'warn').mockReturnValue();
+  cleanUpAfterTest(() => warn.mockRestore());
+  const client = new Client(
+    { clusterId: 'shop', clientId: 'gateway', ...options },
+    () => new FakeDriver({ acksAtOnce: true }),
+  );
+  cleanUpAfterTest(() => client.close());
+  return { client, warn };
+}
+
+it.each([
+  ['text', (packet) => JSON.stringify(packet)],
+  ['bytes', (packet) => Buffer.from(JSON.stringify(packet))],
+  ['the packet', (packet) => packet],
+])('warns once of a NatsRecord if the serializer returns %s', async (_, serialize) => {
+  const { client, warn } = createClient(ClientStan, { serializer: { serialize } });
+  for (const data of [{}, new NatsRecord(1), new NatsRecord(2)]) await client.emitAsync('placed', data);
+  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(/NatsRecord.*StanRecordBuilder/));
+});
+
+it.each(['dispatchEvent', 'publish'])('warns if a subclass overrides %s(), which is never called', (name) => {
+  class Gateway extends ClientStan {}
+  Object.assign(Gateway.prototype, { [name]: vi.fn() });
+  expect(createClient(Gateway).warn).toHaveBeenCalledExactlyOnceWith(
+    expect.stringContaining(`Gateway overrides ${name}()`),
+  );
+});
