@@ -34,7 +34,8 @@ export class MonitoredServers {
     const deadline = systemClock.nowMs() + Math.max(...this.endpoints.map(({ timeoutMs }) => timeoutMs));
     for (;;) {
       const { seen, failure } = await this.pollAll();
-      const clusters = new Set(seen.map(({ serverz }) => serverz.cluster_id));
+      // A standby has not opened the store, and reports an empty id.
+      const clusters = new Set(seen.map(({ serverz }) => serverz.cluster_id).filter((id) => id !== ''));
       if (clusters.size > 1) throw this.disagreement(`they belong to the clusters ${[...clusters].join(' and ')}`);
       const leaders = seen.filter(isLeader);
       if (leaders.length === 1) return leaders.map(({ endpoint }) => endpoint);

@@ -49,3 +49,10 @@ it.each([
   const monitoring = new StanMonitoring({ url: `http://${await serveMonitoring({ state })}` });
   expect(await monitoring.isFTActive()).toBe(isActive);
 });
+
+it('the active server is found beside a standby, which reports no cluster id', async () => {
+  const servers = [{ state: 'FT_STANDBY', cluster_id: '' }, { state: 'FT_ACTIVE' }];
+  const addresses = await Promise.all(servers.map(serveMonitoring));
+  const monitoring = new StanMonitoring({ url: addresses.map((address) => `http://${address}`).join() });
+  expect(await monitoring.serverz()).toMatchObject({ state: 'FT_ACTIVE' });
+});
