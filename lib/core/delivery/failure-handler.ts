@@ -98,7 +98,7 @@ export class FailureHandler {
       error,
       replaced,
       deliveries,
-      tries: event.attempts,
+      attempts: event.attempts,
       ...context,
       // During an outage, in-process retries would only delay other events.
       mayRetryHere: context.mayRetryHere && this.outages?.isOutage() !== true,
@@ -156,7 +156,7 @@ export class FailureHandler {
     if (this.outages !== undefined && !isReplay) return undefined;
     return this.failurePolicy.isLastAttempt({
       deliveries: isReplay ? (event.pending?.message.redeliveryCount ?? 0) + 1 : this.countDeliveries(event),
-      tries: event.attempts,
+      attempts: event.attempts,
       ...failureContext,
       isReplayed: isReplay,
     });

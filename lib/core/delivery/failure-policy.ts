@@ -26,7 +26,7 @@ export class FailurePolicy {
     if (failure.kind === 'storeUnavailable') return { action: 'leave' };
     const { maxDeliveries, backoffMs } = this.options;
     // A replayed event's earlier deliveries do not count again.
-    const deliveries = failed.isReplayed === true ? failed.tries : failed.deliveries;
+    const deliveries = failed.isReplayed === true ? failed.attempts : failed.deliveries;
     const isUsedUp = maxDeliveries !== undefined && deliveries >= maxDeliveries && failed.isAtFault !== false;
     const endsReplay = failed.isReplayed === true && (backoffMs !== undefined || deferMs === undefined);
     const isCounted = failure.kind !== 'deferred' || failure.isUncounted !== true;
@@ -49,9 +49,9 @@ export class FailurePolicy {
     const limit = run.isReplayed === true ? 1 : maxDeliveries;
     // Past the limit no retry is promised, or a handler that is always too slow for its retry would never end.
     if (run.deliveries > limit) return true;
-    if (retry !== undefined && run.mayRetryHere && run.tries < retry.attempts) {
+    if (retry !== undefined && run.mayRetryHere && run.attempts < retry.attempts) {
       // Without jitter the delay is the longest possible one, so the promised retry normally takes place.
-      const afterMs = backoffDelayMs({ ...retry, jitter: 0 }, run.tries);
+      const afterMs = backoffDelayMs({ ...retry, jitter: 0 }, run.attempts);
       if (leavesTimeToRun(afterMs, run.ackWaitLeftMs)) return false;
     }
     return run.deliveries === limit;
@@ -63,12 +63,12 @@ export class FailurePolicy {
 
   private nextRetryMs(failed: FailedDelivery): number | undefined {
     const { retry } = this.options;
-    if (retry === undefined || !failed.mayRetryHere || failed.tries >= retry.attempts) return undefined;
+    if (retry === undefined || !failed.mayRetryHere || failed.attempts >= retry.attempts) return undefined;
     // Retrying cannot help a process that does not know the event's version.
     if (isError(failed.error) && failed.error instanceof NewerEventVersionError) return undefined;
     // If `retryOn` throws or returns a promise, leave the event for redelivery.
     if (!isTruthySync(tryInspect(() => retry.retryOn(failed.error)))) return undefined;
-    const afterMs = backoffDelayMs(retry, failed.tries, this.random);
+    const afterMs = backoffDelayMs(retry, failed.attempts, this.random);
     return leavesTimeToRun(afterMs, failed.ackWaitLeftMs) ? afterMs : undefined;
   }
 }
@@ -77,7 +77,7 @@ export interface FailedDelivery extends Thrown {
   /** Failed deliveries, including this one. */
   readonly deliveries: number;
   /** The runs that count against `retry.attempts`. */
-  readonly tries: number;
+  readonly attempts: number;
   /** Time until the server redelivers the event. */
   readonly ackWaitLeftMs: number;
   /** False while stopping: nothing new is started. */

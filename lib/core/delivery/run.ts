@@ -97,7 +97,7 @@ export class Run implements HandlerDelivery {
   }
 
   setRunCount(before: number): void {
-    this.event.setRunCount(before);
+    this.event.setMaxRunsBefore(before);
   }
 
   releaseConnection(): void {

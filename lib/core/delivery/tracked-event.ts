@@ -7,56 +7,52 @@ import type { PendingMessage, Source } from './sources.js';
 /**
  * What a handler knows about one event, across its deliveries. A message that arrives again while the event is here
  * renews its delivery; there is never a second one. CONTRIBUTING.md has a diagram of the states.
+ *
+ * A delivery is one stay of the event in this process, a run is one start of its handler, and a try is the number of a run
+ * within its delivery. Other classes read the fields, and change them only through the methods.
  */
 export class TrackedEvent implements PendingMessage {
-  private current: EventState = 'queued';
+  state: EventState = 'queued';
+  /** When its last hold ended, or will end. */
+  dueAtMs = -Infinity;
+  /** The number of runs in this delivery. */
+  tries = 0;
+  /** Arrivals that did not run the handler. The server counts them as deliveries, but they are not failures. */
+  renewals = 0;
+  /** An upper bound on earlier runs, if the event store has counted them. */
+  maxRunsBefore = Infinity;
+  /** The last failed delivery. */
+  failure: Failure | undefined = undefined;
+  /** Its retry record, as last read or written here. */
+  stored: StoredRetry | undefined = undefined;
+  /** Its key by the option `perKey`. */
+  key: string | undefined = undefined;
+  /** How many of its runs here have returned without an ack since its last failure. */
+  unackedRuns = 0;
+  /** Since when its handler has been returning without an ack. */
+  unackedSinceMs: number | undefined = undefined;
   private settled: boolean;
   private ackWaitFromMs: number;
-  private heldUntilMs = -Infinity;
-  private runCount = 0;
-  /** The runs of deliveries that ended while a retry was waiting. */
-  private unfinishedRuns = 0;
-  private renewalCount = 0;
+  /** The tries of earlier deliveries that ended while a retry was waiting. */
+  private carriedTries = 0;
   private timeoutCount = 0;
-  private runsBefore = Infinity;
-  private lastFailure: Failure | undefined = undefined;
-  private storedRetry: StoredRetry | undefined = undefined;
-  private limitKey: string | undefined = undefined;
-  private unackedRunCount = 0;
-  private returnedAtMs: number | undefined = undefined;
   /** If it has not been redelivered here by then, another member of the queue group has it. */
   private expectedUntilMs = -Infinity;
 
   constructor(
-    private latest: DriverMessage,
-    private from: Source,
-    private latestAtMs: number,
+    /** The newest arrival. Older ones may belong to a session that has ended. */
+    public message: DriverMessage,
+    public source: Source,
+    public arrivedAtMs: number,
     private readonly owner: EventOwner,
   ) {
-    this.settled = from.kind === 'ackedOnArrival';
-    this.ackWaitFromMs = latestAtMs;
-  }
-
-  get state(): EventState {
-    return this.current;
+    this.settled = source.kind === 'ackedOnArrival';
+    this.ackWaitFromMs = arrivedAtMs;
   }
 
   /** Whether it is waiting or running in this process. */
   get isHere(): boolean {
-    return this.current === 'queued' || this.current === 'running' || this.current === 'held';
-  }
-
-  get source(): Source {
-    return this.from;
-  }
-
-  /** The newest arrival. Older ones may belong to a session that has ended. */
-  get message(): DriverMessage {
-    return this.latest;
-  }
-
-  get arrivedAtMs(): number {
-    return this.latestAtMs;
+    return this.state === 'queued' || this.state === 'running' || this.state === 'held';
   }
 
   get ackDeadlineMs(): number {
@@ -68,28 +64,18 @@ export class TrackedEvent implements PendingMessage {
    * counts other redeliveries too.
    */
   get postponementMs(): number {
-    if (this.latest.isResumed !== true) return 0;
-    return this.owner.ackWaitMs * (this.latest.redeliveryCount > 1 ? 2 : 1);
-  }
-
-  /** When its last hold ended, or will end. */
-  get dueAtMs(): number {
-    return this.heldUntilMs;
+    if (this.message.isResumed !== true) return 0;
+    return this.owner.ackWaitMs * (this.message.redeliveryCount > 1 ? 2 : 1);
   }
 
   /** The message that the server would redeliver. A parked event has none. */
   get pending(): PendingMessage | undefined {
-    return this.from.kind === 'delivered' ? this : this.from.carrier;
+    return this.source.kind === 'delivered' ? this : this.source.carrier;
   }
 
   /** The message that an operator's request names. For a replayed event, that is its dead letter on the replay subject. */
   get storedMessage(): DriverMessage {
-    return this.from.carrier?.message ?? this.latest;
-  }
-
-  /** How often the handler was started in this delivery. */
-  get tries(): number {
-    return this.runCount;
+    return this.source.carrier?.message ?? this.message;
   }
 
   /**
@@ -97,52 +83,17 @@ export class TrackedEvent implements PendingMessage {
    * next continues its count; otherwise an event whose retries never fit into an ack wait would never be given up.
    */
   get attempts(): number {
-    return this.runCount + this.unfinishedRuns;
+    return this.tries + this.carriedTries;
   }
 
   /** Whether its handler has run here before, in this delivery or an earlier one. */
   get hasRun(): boolean {
-    return this.runCount > 0 || this.lastFailure !== undefined || this.returnedAtMs !== undefined;
-  }
-
-  /** Arrivals that did not run the handler. The server counts them as deliveries, but they are not failures. */
-  get renewals(): number {
-    return this.renewalCount;
-  }
-
-  /** An upper bound on earlier runs, if the event store has counted them. */
-  get maxRunsBefore(): number {
-    return this.runsBefore;
-  }
-
-  /** The last failed delivery. */
-  get failure(): Failure | undefined {
-    return this.lastFailure;
+    return this.tries > 0 || this.failure !== undefined || this.unackedSinceMs !== undefined;
   }
 
   /** Whether more than one of its runs here has exceeded `timeoutMs`. */
   get keepsTimingOut(): boolean {
     return this.timeoutCount > 1;
-  }
-
-  /** Its retry record, as last read or written here. */
-  get stored(): StoredRetry | undefined {
-    return this.storedRetry;
-  }
-
-  /** Its key by the option `perKey`. */
-  get key(): string | undefined {
-    return this.limitKey;
-  }
-
-  /** Since when its handler has been returning without an ack. */
-  get unackedSinceMs(): number | undefined {
-    return this.returnedAtMs;
-  }
-
-  /** How many of its runs here have returned without an ack since its last failure. */
-  get unackedRuns(): number {
-    return this.unackedRunCount;
   }
 
   /** Whether it was acked, by the pipeline or by the handler. */
@@ -152,7 +103,7 @@ export class TrackedEvent implements PendingMessage {
 
   /** False if a server that lost its state has given the same sequence to another message. */
   isSameMessage({ timestampNs }: DriverMessage): boolean {
-    return this.latest.timestampNs === timestampNs;
+    return this.message.timestampNs === timestampNs;
   }
 
   /** How long it may still wait here before another process may receive it. */
@@ -166,25 +117,25 @@ export class TrackedEvent implements PendingMessage {
   }
 
   /** Restarts the wait for its redelivery, which includes any delay that its handler asked for. */
-  expectRedelivery(nowMs: number, deferMs = this.lastFailure?.deferMs): void {
+  expectRedelivery(nowMs: number, deferMs = this.failure?.deferMs): void {
     this.expectedUntilMs = nowMs + redeliveryTimeoutMs(this.owner.ackWaitMs, deferMs);
   }
 
   /** Begins the next delivery of an event that is not here. */
   redeliver(message: DriverMessage, source: Source, nowMs: number): void {
-    this.current = 'queued';
-    this.latest = message;
-    this.from = source;
-    this.latestAtMs = this.ackWaitFromMs = nowMs;
-    this.runCount = 0;
-    this.runsBefore = Infinity;
+    this.state = 'queued';
+    this.message = message;
+    this.source = source;
+    this.arrivedAtMs = this.ackWaitFromMs = nowMs;
+    this.tries = 0;
+    this.maxRunsBefore = Infinity;
   }
 
   /** The message has arrived again while the event is here. */
   renew(message: DriverMessage, nowMs: number): void {
     this.discount();
-    this.latest = message;
-    this.latestAtMs = this.ackWaitFromMs = nowMs;
+    this.message = message;
+    this.arrivedAtMs = this.ackWaitFromMs = nowMs;
     if (this.settled) message.ack();
     this.owner.onRenewed(this);
   }
@@ -203,46 +154,46 @@ export class TrackedEvent implements PendingMessage {
 
   /** Excludes one arrival from the count of failed deliveries. */
   discount(): void {
-    this.renewalCount += 1;
+    this.renewals += 1;
   }
 
   /** Takes over the `renewals` of the instance that has released the event. */
   discountUpTo(renewals: number): void {
-    this.renewalCount = Math.max(this.renewalCount, renewals);
+    this.renewals = Math.max(this.renewals, renewals);
   }
 
-  setRunCount(before: number): void {
-    this.runsBefore = before;
+  setMaxRunsBefore(count: number): void {
+    this.maxRunsBefore = count;
   }
 
   setStored(stored: StoredRetry | undefined): void {
-    this.storedRetry = stored;
+    this.stored = stored;
   }
 
   setKey(key: string | undefined): void {
-    this.limitKey = key;
+    this.key = key;
   }
 
   start(): void {
-    this.current = 'running';
-    this.runCount += 1;
+    this.state = 'running';
+    this.tries += 1;
   }
 
   queue(): void {
-    this.current = 'queued';
+    this.state = 'queued';
   }
 
   hold(untilMs: number): void {
-    this.current = 'held';
-    this.heldUntilMs = untilMs;
+    this.state = 'held';
+    this.dueAtMs = untilMs;
   }
 
   /** @param isExpected - false if the failure does not count against `maxInFlight`, or is reported elsewhere */
   failed(failure: Failure, isExpected: boolean, nowMs: number): void {
-    this.lastFailure = failure;
-    this.unfinishedRuns = 0;
-    this.unackedRunCount = 0;
-    this.returnedAtMs = undefined;
+    this.failure = failure;
+    this.carriedTries = 0;
+    this.unackedRuns = 0;
+    this.unackedSinceMs = undefined;
     if (isExpected) this.expectRedelivery(nowMs);
     else this.expectedUntilMs = -Infinity;
   }
@@ -252,33 +203,33 @@ export class TrackedEvent implements PendingMessage {
   }
 
   returnedWithoutAck(nowMs: number): void {
-    if (!this.isExpected(nowMs)) this.returnedAtMs = undefined;
-    this.returnedAtMs ??= nowMs;
-    this.unackedRunCount += 1;
+    if (!this.isExpected(nowMs)) this.unackedSinceMs = undefined;
+    this.unackedSinceMs ??= nowMs;
+    this.unackedRuns += 1;
     this.expectRedelivery(nowMs, 0);
   }
 
   /** Ends its delivery. */
   leave(): void {
-    if (this.runCount === 0) this.discount();
-    else if (this.current !== 'running') this.unfinishedRuns += this.runCount;
-    if (this.settled) this.current = 'done';
-    else this.current = this.returnedAtMs === undefined ? 'awaitingRedelivery' : 'awaitingAck';
+    if (this.tries === 0) this.discount();
+    else if (this.state !== 'running') this.carriedTries += this.tries;
+    if (this.settled) this.state = 'done';
+    else this.state = this.unackedSinceMs === undefined ? 'awaitingRedelivery' : 'awaitingAck';
   }
 
   /** Thousands of events may be away for days, and a message keeps its whole network buffer in memory. */
   dropPayload(): void {
     if (this.isHere || this.settled) return;
-    const { subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery } = this.latest;
-    this.latest = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery };
+    const { subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery } = this.message;
+    this.message = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery };
   }
 
   /** Acks it ahead of its run. Returns false if its session has ended, since the server then redelivers it. */
   ackBeforeRun(): boolean {
-    if (!this.latest.ack()) return false;
+    if (!this.message.ack()) return false;
     this.settled = true;
     this.owner.onAcked(this, true);
-    this.from = ackedOnArrival;
+    this.source = ackedOnArrival;
     return true;
   }
 
@@ -286,16 +237,16 @@ export class TrackedEvent implements PendingMessage {
    * Idempotent. Never throws.
    * @param message - the arrival to ack if the event is not here
    */
-  ack(message = this.latest): void {
+  ack(message = this.message): void {
     if (this.settled) return;
     this.settled = true;
-    this.lastFailure = undefined;
-    this.returnedAtMs = undefined;
+    this.failure = undefined;
+    this.unackedSinceMs = undefined;
     if (!this.isHere) {
-      this.current = 'done';
-      this.latest = message;
+      this.state = 'done';
+      this.message = message;
     }
-    this.owner.onAcked(this, this.latest.ack());
+    this.owner.onAcked(this, this.message.ack());
   }
 }
 

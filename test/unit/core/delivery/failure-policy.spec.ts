@@ -15,11 +15,11 @@ const classifier = { isFinal: () => false, retryLaterMs: () => undefined };
 function retryDelays(retry: RetryOptions, { random = 0, ackWaitLeftMs = 60_000 } = {}): number[] {
   const policy = new FailurePolicy(resolveSubscriptionOptions({ retry }, undefined), classifier, () => random);
   const waits: number[] = [];
-  for (let tries = 1; ; tries += 1) {
+  for (let attempts = 1; ; attempts += 1) {
     const failed: FailedDelivery = {
       error: new Error('no'),
       deliveries: 1,
-      tries,
+      attempts,
       ackWaitLeftMs,
       mayRetryHere: true,
     };
@@ -53,7 +53,7 @@ describe('after a failure, the policy', () => {
   const failed: FailedDelivery = {
     error: new Error('no'),
     deliveries: 3,
-    tries: 1,
+    attempts: 1,
     ackWaitLeftMs: 1_000,
     mayRetryHere: true,
   };
