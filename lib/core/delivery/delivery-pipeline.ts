@@ -104,12 +104,12 @@ export class DeliveryPipeline {
   mayDelayAck(): boolean {
     const { clock, options } = this.setup;
     const isRecorded = (options.inbox ?? options.version) !== undefined;
-    return isRecorded && clock.realTime === undefined && this.scheduler.isStocked();
+    return isRecorded && clock.realTime === undefined && this.scheduler.prefetch.isStocked();
   }
 
-  /** See `Scheduler.demand()`. */
+  /** How many more events the driver should fetch. */
   demand(): number {
-    return this.scheduler.demand();
+    return this.scheduler.prefetch.demand();
   }
 
   /** See `KeyQueues.isOverflowing()`. */
