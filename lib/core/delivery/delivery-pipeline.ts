@@ -216,7 +216,7 @@ export class DeliveryPipeline {
 
   /** Releases events that have not started, so that the server sends them to the newly pinned member. */
   releaseWaiting(): void {
-    const messages = this.scheduler.removeWaiting();
+    const messages = this.scheduler.dropWaiting();
     this.extendable?.release(messages);
   }
 

@@ -209,8 +209,7 @@ export class TrackedEvent implements PendingMessage {
     this.expectRedelivery(nowMs, 0);
   }
 
-  /** Ends its delivery. */
-  leave(): void {
+  endDelivery(): void {
     if (this.tries === 0) this.discount();
     else if (this.state !== 'running') this.carriedTries += this.tries;
     if (this.settled) this.state = 'done';

@@ -239,7 +239,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
   private sendBack(events: readonly TrackedEvent[]): void {
     if (events.length === 0) return;
     this.release(events.map(({ message }) => message));
-    this.getBacklog().remove(events);
+    this.getBacklog().dropNakked(events);
   }
 }
 
@@ -252,7 +252,7 @@ export interface Backlog {
   /** The ready events, followed by the events that wait behind them in their lane, or for a slot of their key. */
   listWaitingForSlot(): TrackedEvent[];
   /** Ends the deliveries of waiting events that were nakked. */
-  remove(events: readonly TrackedEvent[]): void;
+  dropNakked(events: readonly TrackedEvent[]): void;
 }
 
 /** Three extensions per ack wait tolerate the loss of two. */

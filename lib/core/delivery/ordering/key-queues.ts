@@ -72,7 +72,7 @@ export class KeyQueues {
     if (offered === undefined) return;
     queue.offered = undefined;
     queue.waiting.unshift(offered);
-    this.setup.withdraw(offered);
+    this.setup.unschedule(offered);
   }
 
   /** Ends the throttles of these keys, or of all. */
@@ -190,7 +190,7 @@ export class KeyQueues {
       this.lastReturnAtMs = Math.max(this.lastReturnAtMs, nowMs + delayMs);
       event.message.retryAfter?.(delayMs);
     }
-    this.setup.leave(event);
+    this.setup.onNakked(event);
   }
 
   private remember(queue: KeyQueue): void {
@@ -217,9 +217,9 @@ interface KeyQueuesSetup {
   /** Hands an event to the scheduler, which may start it before this returns. */
   readonly offer: (event: TrackedEvent) => void;
   /** Takes an offered event back. */
-  readonly withdraw: (event: TrackedEvent) => void;
+  readonly unschedule: (event: TrackedEvent) => void;
   /** Ends the delivery of an event that was sent back. */
-  readonly leave: (event: TrackedEvent) => void;
+  readonly onNakked: (event: TrackedEvent) => void;
 }
 
 interface KeyQueue extends LimitUser {

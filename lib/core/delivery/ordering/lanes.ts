@@ -160,7 +160,7 @@ export class Lanes {
     const { event } = head;
     if (!head.hasBegun || event.state !== 'queued' || event.tries > 0 || byTime(event, arrived) <= 0) return;
     head.hasBegun = false;
-    this.setup.withdraw(event);
+    this.setup.unschedule(event);
   }
 
   private arrived({ lane, event }: LaneEntry): void {
@@ -257,7 +257,7 @@ interface LanesSetup extends LaneReaderSetup {
   /** Queues an event for a slot, after a delay. */
   readonly begin: (event: TrackedEvent, afterMs: number) => void;
   /** Takes an event out of the queue for a slot. */
-  readonly withdraw: (event: TrackedEvent) => void;
+  readonly unschedule: (event: TrackedEvent) => void;
   /** Drops an event that has waited past its ack wait and was not sent again. */
   readonly expire: (event: TrackedEvent) => void;
   /** Called when a lane continues without an event that may not have been handled. */

@@ -218,7 +218,7 @@ describe('the record of an event', () => {
     const table = new EventTable({ ackWaitMs: 1_000 }, new FakeClock(), 2);
     for (const sequence of [1, 2, 1, 3]) {
       const event = table.admit(makeMessage(sequence), delivered, 0);
-      event.leave();
+      event.endDelivery();
       table.update(event);
     }
     expect([1, 2, 3].filter((sequence) => table.find(makeMessage(sequence)) !== undefined)).toEqual([1, 3]);
