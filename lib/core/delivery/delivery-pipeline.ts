@@ -4,7 +4,6 @@ import { longRunMs } from '../instances/activity.js';
 import type { LongRun } from '../instances/activity.js';
 import type { RunningEvent } from '../instances/instance-query.js';
 import { acksOnArrival, acksOnStart } from '../options/ack-mode.js';
-import type { StartAt } from '../options/subscription.js';
 import { getConfiguredAckWaitMs } from '../options/timeout.js';
 import { realTimeOf } from '../util/clock.js';
 import { AckWaitMonitor } from './ack-waits/ack-wait-monitor.js';
@@ -24,19 +23,22 @@ import type { Source } from './sources.js';
 import { StallDetector } from './stall-detector.js';
 import type { EventOwner, TrackedEvent } from './tracked-event.js';
 
-/** The single entry point to a handler. It admits delivered, parked and replayed events to the scheduler. */
+/**
+ * The single entry point to a handler. It admits delivered, parked and replayed events to the scheduler, which has the
+ * runner call the handler. Each ack ends in `acked()`. Callers may query its parts, but pause and stop it as a whole.
+ */
 export class DeliveryPipeline {
+  readonly table: EventTable;
+  readonly duplicates: DuplicateFilter;
+  readonly scheduler: Scheduler;
   readonly stalls: StallDetector;
   readonly counts: Readonly<FailureHandler['counts']>;
   private readonly setup: DeliveryPipelineSetup;
-  private readonly table: EventTable;
-  private readonly duplicates: DuplicateFilter;
   /** The ack-wait policy, if the broker has in-progress acks and naks. */
   private readonly extendable: ExtendableAckWait | undefined;
   /** The ack-wait policy otherwise. */
   private readonly fixed: FixedAckWait | undefined;
   private readonly monitor: AckWaitMonitor;
-  private readonly scheduler: Scheduler;
   private readonly runner: Runner;
 
   constructor(given: DeliveryPipelineSetup) {
@@ -88,224 +90,24 @@ export class DeliveryPipeline {
     this.stalls = new StallDetector(setup, this.table, this.scheduler, this.runner);
   }
 
-  runningCount(): number {
-    return this.scheduler.runningCount();
-  }
-
-  /** The events that wait to be started, for whatever reason. */
-  waitingCount(): number {
-    return this.table.listHere().filter(({ state }) => state === 'queued').length;
-  }
-
-  /**
-   * Whether an ack may wait a few milliseconds to share a socket write. If a crash loses it, the record of `inbox` or `version`
-   * skips the redelivery. A test's clock could jump past the ack wait meanwhile.
-   */
-  mayDelayAck(): boolean {
-    const { clock, options } = this.setup;
-    const isRecorded = (options.inbox ?? options.version) !== undefined;
-    return isRecorded && clock.realTime === undefined && this.scheduler.prefetch.isStocked();
-  }
-
-  /** How many more events the driver should fetch. */
-  demand(): number {
-    return this.scheduler.prefetch.demand();
-  }
-
-  /** See `KeyQueues.isOverflowing()`. */
-  isOverflowing(): boolean {
-    return this.scheduler.keys?.isOverflowing() ?? false;
-  }
-
-  /** The number of non-empty lanes. */
-  laneCount(): number {
-    return this.scheduler.lanes?.laneCount() ?? 0;
-  }
-
-  /** Whether at least this many failed events count against `maxInFlight`. */
-  hasFailedInFlight(count: number): boolean {
-    return this.table.hasFailedInFlight(count);
-  }
-
-  /** See `DuplicateFilter`. */
-  hasAcked(sequence: number, timestampNs: number): boolean {
-    return this.duplicates.hasAcked(sequence, timestampNs);
-  }
-
-  /** The runs that have taken a few seconds, longest first. */
-  listLongRuns(limit: number): LongRun[] {
-    const { clock, options, handlerName: handler, deadLetterRequests } = this.setup;
-    const nowMs = realTimeOf(clock).nowMs();
-    const takesRequests = options.deadLetter !== undefined && deadLetterRequests !== undefined;
-    const runs: LongRun[] = [];
-    for (const [{ event, message, lastAbort }, sinceMs] of this.runner.running) {
-      const forMs = Math.round(nowMs - sinceMs);
-      if (forMs < longRunMs || runs.length === limit) break;
-      const { subject, sequence } = message;
-      const canCancel = takesRequests && !event.isSettled();
-      runs.push({ subject, sequence, handler, forMs, key: event.key, canCancel, cancelledBy: lastAbort?.requestedBy });
-    }
-    return runs;
-  }
-
-  /** The events that wait here for the time of their retry. */
-  delayedCount(): number {
-    return this.table.listHere().filter(({ state }) => state === 'held').length;
-  }
-
-  /** The running events that `dead-letters add` can abort. */
-  listRunningEvents(): RunningEvent[] {
-    const { service, options } = this.setup;
-    const running = this.table.listHere().filter((event) => event.state === 'running' && !event.isSettled());
-    return running.map(({ message: { subject, sequence }, source, storedMessage: stored }) => ({
-      service,
-      subject,
-      sequence,
-      canDeadLetter: options.deadLetter !== undefined,
-      ...(source.kind === 'parked' && { isParked: true }),
-      ...(source.kind === 'replayed' && { replay: { subject: stored.subject, sequence: stored.sequence } }),
-    }));
-  }
-
-  /** Call it when the requests of `dead-letters add` have changed. */
-  abortRequestedRuns(): void {
-    this.runner.abortRequestedRuns();
-  }
-
-  /** See `Runner.abandonRequestedRuns()`. */
-  abandonRequestedRuns(): DriverMessage[] {
-    return this.runner.abandonRequestedRuns((run) => this.stalls.isHanging(run));
-  }
-
-  /** Where the next session starts; see the driver port. */
-  resumeAt(serverChanged: boolean): StartAt {
-    return this.duplicates.resumeAt(serverChanged);
-  }
-
   /**
    * Accepts a message from the driver, which calls this synchronously and in order. Never throws. It also works while
    * stopping: a running handler must ack the newest arrival, and a handled event is acked again.
    */
   accept(message: DriverMessage): void {
-    const isClaimed = this.setup.claims?.intercept(message, (arrivedAtMs) => this.takeOver(message, arrivedAtMs));
+    const isClaimed = this.setup.claims?.intercept(message, (arrivedAtMs) => this.admitUnclaimed(message, arrivedAtMs));
     if (isClaimed === true) this.skip(message, 'running');
     else this.admit(message);
   }
 
-  /** Accepts a parked or replayed event. Never throws. */
-  take(message: DriverMessage, source: Source): void {
+  /** Accepts an event that is parked, replayed or acked on arrival. Never throws. */
+  acceptFrom(message: DriverMessage, source: Source): void {
     const event = this.table.admit(message, source, this.monitor.arrivalMs());
     this.scheduler.enter(event, 0);
     this.extendable?.startExtending(event);
   }
 
-  /** See `Scheduler.pause()`. */
-  pause(): void {
-    this.scheduler.pause();
-  }
-
-  resume(): void {
-    this.stalls.recordProgress();
-    this.scheduler.resume();
-  }
-
-  /** See `Scheduler.endThrottles()`. */
-  endThrottles(keys: readonly string[] | undefined): void {
-    this.scheduler.endThrottles(keys);
-  }
-
-  /** Releases events that have not started, so that the server sends them to the newly pinned member. */
-  releaseWaiting(): void {
-    const messages = this.scheduler.dropWaiting();
-    this.extendable?.release(messages);
-  }
-
-  /** Only the order of a lane justifies a surplus that cannot be shared. */
-  get acceptsSurplus(): boolean {
-    return this.setup.options.lane !== undefined || this.extendable?.mayShareSurplus === true;
-  }
-
-  /** See `ExtendableAckWait`. */
-  shareSurplus(): void {
-    this.extendable?.shareSurplus();
-  }
-
-  /** See `Scheduler.isIdle()`. */
-  isIdle(): boolean {
-    return this.scheduler.isIdle();
-  }
-
-  /** See `GroupPeers.announceRelease()`. */
-  releasedByPeer(events: readonly ReleasedEvent[]): void {
-    this.extendable?.onReleasedByPeer(events);
-  }
-
-  /** See `FixedAckWait`. */
-  setClaimsIgnored(areIgnored: boolean): void {
-    this.fixed?.setClaimsIgnored(areIgnored);
-  }
-
-  /** Call it when a lost connection is back. */
-  reconnected(): void {
-    this.extendable?.onReconnect();
-    this.scheduler.ackOnStart?.onReconnect();
-  }
-
-  /** Another member has the running events too, so they must not be retried here. Nor may a waiting one be acked on start. */
-  takenOver(): void {
-    const nowMs = this.setup.clock.nowMs();
-    for (const { event } of this.runner.running.keys()) event.endAckWait(nowMs);
-    if (acksOnStart(this.setup.options)) for (const event of this.table.listHere()) event.endAckWait(nowMs);
-  }
-
-  /** Like `pause()`, but permanent. Parked and replayed events stay at their source. */
-  stop(): void {
-    this.scheduler.stop();
-  }
-
-  /** Aborts the signal of each running handler, since a shutdown has stopped waiting for them. */
-  abortRuns(reason: StanError): void {
-    for (const run of [...this.runner.running.keys()]) run.abort('shutdown', reason);
-  }
-
-  /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
-  close(): void {
-    this.extendable?.close();
-    this.setup.claims?.releaseAll();
-  }
-
-  /** Resolves when no handler runs. */
-  whenIdle(): Promise<void> {
-    return this.scheduler.whenIdle();
-  }
-
-  /** See `EventTable`. */
-  mayAck(sequence: number): boolean {
-    return this.table.mayAck(sequence);
-  }
-
-  /** See `EventTable`. */
-  holds(sequence: number): boolean {
-    return this.table.holds(sequence);
-  }
-
-  /** See `EventTable`. */
-  isDeferred(sequence: number): boolean {
-    return this.table.isDeferred(sequence);
-  }
-
-  /** Returns a function that reports whether the events that are now running or awaiting a manual ack have finished. */
-  watchStarted(): () => boolean {
-    const isStarted = ({ state }: TrackedEvent): boolean => state === 'running' || state === 'awaitingAck';
-    let started = [...this.table.listHere(), ...this.table.listUnacked()].filter(isStarted);
-    return () => (started = started.filter(isStarted)).length === 0;
-  }
-
-  /** See `EventTable`. */
-  whenAcked(): Promise<void> {
-    return this.table.whenAcked();
-  }
-
+  /** A message renews the delivery of an event that is here, is skipped as handled, or begins a delivery. */
   private admit(message: DriverMessage): void {
     const { duplicates, table } = this;
     const isAcked = acksOnArrival(this.setup.options);
@@ -328,7 +130,7 @@ export class DeliveryPipeline {
       this.skip(message, 'handled');
     } else if (isAcked) {
       duplicates.settled(message);
-      this.take(message, ackedOnArrival);
+      this.acceptFrom(message, ackedOnArrival);
     } else {
       const delayMs = known === undefined ? 0 : this.getDelayMs(known, message);
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
@@ -340,7 +142,7 @@ export class DeliveryPipeline {
   }
 
   /** Runs a skipped redelivery whose claim was released. */
-  private takeOver(message: DriverMessage, arrivedAtMs: number): void {
+  private admitUnclaimed(message: DriverMessage, arrivedAtMs: number): void {
     if (!this.scheduler.isOpen() || this.duplicates.isHandled(message)) return;
     this.duplicates.arrived(message, false);
     const known = this.table.find(message);
@@ -378,6 +180,168 @@ export class DeliveryPipeline {
   private skip(message: DriverMessage, reason: DeliverySkippedEvent['reason'], more?: { error: unknown }): void {
     const attributes = { ...getMessageAttributes(this.setup, message), deliveries: message.redeliveryCount + 1 };
     this.setup.emit({ type: 'deliverySkipped', ...attributes, reason, ...more });
+  }
+
+  // Pause and shutdown.
+
+  /** Starts no runs until `resume()`, except for events that were acked on arrival. */
+  pause(): void {
+    this.scheduler.pause();
+  }
+
+  resume(): void {
+    this.stalls.recordProgress();
+    this.scheduler.resume();
+  }
+
+  /** Like `pause()`, but permanent. Parked and replayed events stay at their source. */
+  stop(): void {
+    this.scheduler.stop();
+  }
+
+  /** Resolves when no handler runs. */
+  whenIdle(): Promise<void> {
+    return this.scheduler.whenIdle();
+  }
+
+  /** Returns a function that reports whether the events that are now running or awaiting a manual ack have finished. */
+  watchStarted(): () => boolean {
+    const isStarted = ({ state }: TrackedEvent): boolean => state === 'running' || state === 'awaitingAck';
+    let started = [...this.table.listHere(), ...this.table.listUnacked()].filter(isStarted);
+    return () => (started = started.filter(isStarted)).length === 0;
+  }
+
+  /** Aborts the signal of each running handler, since a shutdown has stopped waiting for them. */
+  abortRuns(reason: StanError): void {
+    for (const run of [...this.runner.running.keys()]) run.abort('shutdown', reason);
+  }
+
+  /** Call it when the session closes. Until then, ack waits are extended for handlers that are draining. */
+  close(): void {
+    this.extendable?.close();
+    this.setup.claims?.releaseAll();
+  }
+
+  // Calls from the driver, and from other members of the queue group.
+
+  /** How many more events the driver should fetch. */
+  demand(): number {
+    return this.scheduler.prefetch.demand();
+  }
+
+  /**
+   * Whether an ack may wait a few milliseconds to share a socket write. If a crash loses it, the record of `inbox` or `version`
+   * skips the redelivery. A test's clock could jump past the ack wait meanwhile.
+   */
+  mayDelayAck(): boolean {
+    const { clock, options } = this.setup;
+    const isRecorded = (options.inbox ?? options.version) !== undefined;
+    return isRecorded && clock.realTime === undefined && this.scheduler.prefetch.isStocked();
+  }
+
+  /** Only the order of a lane justifies a surplus that cannot be shared. */
+  get acceptsSurplus(): boolean {
+    return this.setup.options.lane !== undefined || this.extendable?.mayShareSurplus === true;
+  }
+
+  /** Offers the queued events to the other members. */
+  shareSurplus(): void {
+    this.extendable?.shareSurplus();
+  }
+
+  /** Releases events that have not started, so that the server sends them to the newly pinned member. */
+  releaseWaiting(): void {
+    const messages = this.scheduler.dropWaiting();
+    this.extendable?.release(messages);
+  }
+
+  /** Another member is about to nak these events without having run them. */
+  releasedByPeer(events: readonly ReleasedEvent[]): void {
+    this.extendable?.onReleasedByPeer(events);
+  }
+
+  /** Records whether the queue group has a member of a release that ignores claims. */
+  setClaimsIgnored(areIgnored: boolean): void {
+    this.fixed?.setClaimsIgnored(areIgnored);
+  }
+
+  /** Call it when a lost connection is back. */
+  reconnected(): void {
+    this.extendable?.onReconnect();
+    this.scheduler.ackOnStart?.onReconnect();
+  }
+
+  /** Another member has the running events too, so they must not be retried here. Nor may a waiting one be acked on start. */
+  replacedByPeer(): void {
+    const nowMs = this.setup.clock.nowMs();
+    for (const { event } of this.runner.running.keys()) event.endAckWait(nowMs);
+    if (acksOnStart(this.setup.options)) for (const event of this.table.listHere()) event.endAckWait(nowMs);
+  }
+
+  // Reports, and operators' requests.
+
+  runningCount(): number {
+    return this.scheduler.runningCount();
+  }
+
+  /** The events that wait to be started, for whatever reason. */
+  waitingCount(): number {
+    return this.table.listHere().filter(({ state }) => state === 'queued').length;
+  }
+
+  /** The events that wait here for the time of their retry. */
+  delayedCount(): number {
+    return this.table.listHere().filter(({ state }) => state === 'held').length;
+  }
+
+  /** The number of non-empty lanes. */
+  laneCount(): number {
+    return this.scheduler.lanes?.laneCount() ?? 0;
+  }
+
+  /** Whether events that `perKey` has nakked seem to be waiting on the server. */
+  isOverflowing(): boolean {
+    return this.scheduler.keys?.isOverflowing() ?? false;
+  }
+
+  /** The runs that have taken a few seconds, longest first. */
+  listLongRuns(limit: number): LongRun[] {
+    const { clock, options, handlerName: handler, deadLetterRequests } = this.setup;
+    const nowMs = realTimeOf(clock).nowMs();
+    const takesRequests = options.deadLetter !== undefined && deadLetterRequests !== undefined;
+    const runs: LongRun[] = [];
+    for (const [{ event, message, lastAbort }, sinceMs] of this.runner.running) {
+      const forMs = Math.round(nowMs - sinceMs);
+      if (forMs < longRunMs || runs.length === limit) break;
+      const { subject, sequence } = message;
+      const canCancel = takesRequests && !event.isSettled();
+      runs.push({ subject, sequence, handler, forMs, key: event.key, canCancel, cancelledBy: lastAbort?.requestedBy });
+    }
+    return runs;
+  }
+
+  /** The running events that `dead-letters add` can abort. */
+  listRunningEvents(): RunningEvent[] {
+    const { service, options } = this.setup;
+    const running = this.table.listHere().filter((event) => event.state === 'running' && !event.isSettled());
+    return running.map(({ message: { subject, sequence }, source, storedMessage: stored }) => ({
+      service,
+      subject,
+      sequence,
+      canDeadLetter: options.deadLetter !== undefined,
+      ...(source.kind === 'parked' && { isParked: true }),
+      ...(source.kind === 'replayed' && { replay: { subject: stored.subject, sequence: stored.sequence } }),
+    }));
+  }
+
+  /** Call it when the requests of `dead-letters add` have changed. */
+  abortRequestedRuns(): void {
+    this.runner.abortRequestedRuns();
+  }
+
+  /** Gives up the runs that ignore an operator's abort, and returns their stored messages. */
+  abandonRequestedRuns(): DriverMessage[] {
+    return this.runner.abandonRequestedRuns((run) => this.stalls.isHanging(run));
   }
 }
 

@@ -164,7 +164,7 @@ export class ParkedEvents {
     this.atHandler.set(parked.subject, atHandler);
     if (handler !== undefined) handler.take(message, source);
     else if (sibling === undefined) source.left();
-    else this.createOrphanPipeline(parked, sibling).take(message, source);
+    else this.createOrphanPipeline(parked, sibling).acceptFrom(message, source);
   }
 
   /** The event's handler has been removed, so it fails, with the failure options of another handler of the service. */

@@ -51,7 +51,7 @@ export function describeActivity(handlers: readonly DescribedHandler[]): Handler
 }
 
 function listAcked({ pipeline }: HandlerSubscription, { sequences, timestampsNs = [] }: EventFilter): number[] {
-  return sequences.filter((sequence, index) => pipeline.hasAcked(sequence, timestampsNs[index] ?? NaN));
+  return sequences.filter((sequence, index) => pipeline.duplicates.hasAcked(sequence, timestampsNs[index] ?? NaN));
 }
 
 interface DescribedHandler {

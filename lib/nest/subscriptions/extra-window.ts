@@ -28,7 +28,7 @@ export class ExtraWindow {
     private readonly accept: (message: DriverMessage) => void,
   ) {
     const run = (): void => {
-      if (!pipeline.hasFailedInFlight(1)) this.narrow();
+      if (!pipeline.table.hasFailedInFlight(1)) this.narrow();
     };
     this.recoveryCheck = new PeriodicTask({ clock: host.clock, intervalMs: request.ackWaitMs, run });
   }

@@ -153,7 +153,7 @@ export class HandlerFactory {
       // The pipeline passes on the result of `decode`.
       handle: (replay, delivery) =>
         inbox.replay(replay as Replay, delivery, (handler, message, source) =>
-          this.getPipeline(handler).take(message, { ...source, claims }),
+          this.getPipeline(handler).acceptFrom(message, { ...source, claims }),
         ),
       // A dead letter also waits while its handler has no free slot, which does not mean that the handler is slow.
       emit: (event) => {
@@ -274,7 +274,7 @@ export class HandlerFactory {
       service: hasServiceRecords ? service : podName,
       subject,
       options,
-      take: (message, source) => this.getPipeline(handler).take(message, source),
+      take: (message, source) => this.getPipeline(handler).acceptFrom(message, source),
       run: async (data, delivery, transaction) => {
         const { sequence } = delivery.message;
         // The run that lost a conflict may have changed its payload.

@@ -423,7 +423,7 @@ export class Subscriptions {
     // A test harness closes at once, also with events that a test has left unacked.
     if (!hasTimedOut && this.context.clock.realTime === undefined) {
       const leftMs = Math.max(0, startedAtMs + drainTimeoutMs - systemClock.nowMs());
-      const acked = Promise.all([...subscriptions].map(({ pipeline }) => pipeline.whenAcked()));
+      const acked = Promise.all([...subscriptions].map(({ pipeline }) => pipeline.table.whenAcked()));
       await isDoneWithin(Math.min(manualAckGraceMs, leftMs), acked);
     }
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };

@@ -205,7 +205,7 @@ class Play {
 
   private restore(): void {
     if (this.session !== undefined) return;
-    const startAt = this.harness.pipeline.resumeAt(this.serverChanged);
+    const startAt = this.harness.pipeline.duplicates.resumeAt(this.serverChanged);
     this.serverChanged = false;
     this.session = { next: firstSequence(startAt), unacked: new Map() };
   }

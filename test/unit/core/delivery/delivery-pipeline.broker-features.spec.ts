@@ -98,7 +98,7 @@ describe('on a broker that supports in-progress acks, the pipeline', () => {
       const extend = (name: string) => () => Promise.resolve(extended.push(name) > 0);
       pipeline.accept(Object.assign(makeMessage(1), { extend: extend('delivered') }));
       const carrier = { message: { extend: extend('replayed') }, ackDeadlineMs: Infinity, extended: () => undefined };
-      pipeline.take(makeMessage(2), { kind: 'replayed', carrier });
+      pipeline.acceptFrom(makeMessage(2), { kind: 'replayed', carrier });
       await clock.advance(1_000);
       expect(extended).toEqual(mayOutlastAckWait ? ['delivered', 'replayed'] : []);
     },

@@ -17,7 +17,7 @@ async function take(harness: PipelineHarness, sequence: number, kind: 'parked' |
       remove: async () => void reported.push('removed'),
     }),
   };
-  harness.pipeline.take(message, source);
+  harness.pipeline.acceptFrom(message, source);
   await settled();
   return reported;
 }
@@ -77,7 +77,7 @@ describe('an event from a source other than the server', () => {
     await harness.clock.advance(5_000);
     await harness.lastRun().fail(new Error('not now'));
     expect(reported).toEqual(['postponed 1 undefined', 'left']);
-    expect([harness.pipeline.hasFailedInFlight(1), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
+    expect([harness.pipeline.table.hasFailedInFlight(1), harness.eventsOf('ackWaitNear')]).toEqual([false, []]);
     expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'parked' }]);
   });
 

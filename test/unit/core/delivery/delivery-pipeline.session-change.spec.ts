@@ -7,7 +7,7 @@ describe('resuming on another server process', () => {
   it('delivers no duplicates to a handler whose events are acked on arrival', async () => {
     const harness = new PipelineHarness({ ackMode: 'onDelivery' });
     for (const sequence of [1, 2, 3]) await harness.arrive(sequence);
-    expect(harness.pipeline.resumeAt(true)).toBe('first');
+    expect(harness.pipeline.duplicates.resumeAt(true)).toBe('first');
     for (const sequence of [1, 2, 3, 4]) await harness.arrive(sequence);
     expect(harness.runs.map((run) => run.sequence)).toEqual([1, 2, 3, 4]);
     expect(harness.eventsOf('deliverySkipped')).toMatchObject(
@@ -19,23 +19,23 @@ describe('resuming on another server process', () => {
     const harness = new PipelineHarness();
     await harness.arrive(1);
     const running = harness.lastRun();
-    expect(harness.pipeline.resumeAt(true)).toBe('first');
+    expect(harness.pipeline.duplicates.resumeAt(true)).toBe('first');
     await harness.arrive(1, { redeliveryCount: 1 });
     await harness.arrive(2);
     await harness.lastRun().succeed();
     await running.fail(new Error('not now'));
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 1 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 1 });
   });
 
   it('returns in the next session to an event that is waiting for a retry', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 5_000 });
     await harness.arrive(1);
     await harness.lastRun().fail(new LaterFailure(60_000));
-    harness.pipeline.resumeAt(true);
+    harness.pipeline.duplicates.resumeAt(true);
     await harness.arrive(1, { redeliveryCount: 1 });
     await harness.arrive(2);
     await harness.lastRun().succeed();
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 1 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 1 });
   });
 });
 
@@ -44,7 +44,7 @@ describe('an event redelivered after resuming on another server process', () => 
     const harness = new PipelineHarness({ startAt: 'new' });
     await harness.arrive(8, { timestampNs: 8_000 });
     await harness.lastRun().succeed();
-    harness.pipeline.resumeAt(true);
+    harness.pipeline.duplicates.resumeAt(true);
     const older = await harness.arrive(3, { timestampNs: 3_000 });
     expect([harness.runs.length, older.acks]).toEqual([1, 1]);
   });
@@ -53,11 +53,11 @@ describe('an event redelivered after resuming on another server process', () => 
     const harness = new PipelineHarness({ ackMode: 'manual', startAt: 'first' });
     await harness.arrive(1);
     harness.lastRun().delivery.ack();
-    harness.pipeline.resumeAt(true);
+    harness.pipeline.duplicates.resumeAt(true);
     await harness.arrive(1, { redeliveryCount: 1 });
     await harness.arrive(2);
     harness.lastRun().delivery.ack();
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 3 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 3 });
   });
 });
 
@@ -66,8 +66,8 @@ describe('a durable subscription', () => {
     const harness = new PipelineHarness({ durableName: 'orders', startAt: 'first' });
     await harness.arrive(1);
     await harness.lastRun().succeed();
-    expect(harness.pipeline.resumeAt(false)).toBe('first');
-    expect(harness.pipeline.resumeAt(true)).toBe('first');
+    expect(harness.pipeline.duplicates.resumeAt(false)).toBe('first');
+    expect(harness.pipeline.duplicates.resumeAt(true)).toBe('first');
   });
 
   it('remembers handled events, and runs none twice', async () => {
@@ -94,7 +94,7 @@ describe('a subscription that has received nothing', () => {
   it('starts its next session at its original start time', async () => {
     const harness = new PipelineHarness({ startAt: 'new' });
     await harness.clock.advance(1_500);
-    expect(harness.pipeline.resumeAt(false)).toEqual({ agoMs: 1_500 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ agoMs: 1_500 });
   });
 });
 
@@ -105,19 +105,19 @@ describe('resuming on the same server process', () => {
       await harness.arrive(sequence);
       await harness.lastRun().succeed();
     }
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 2 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 2 });
     const again = await Promise.all([2, 3, 4].map((sequence) => harness.arrive(sequence)));
     await harness.lastRun().succeed();
     expect(harness.runs.map((run) => run.sequence)).toEqual([1, 3, 4, 2]);
     expect(again.map((message) => message.acks)).toEqual([1, 1, 1]);
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 5 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 5 });
   });
 
   it('starts at the very first event if that one never arrived', async () => {
     const harness = new PipelineHarness({ startAt: 'first' });
     await harness.arrive(2);
     await harness.lastRun().succeed();
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 1 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 1 });
   });
 
   it('stops requesting an event that the channel has dropped, after several ack waits', async () => {
@@ -129,7 +129,7 @@ describe('resuming on the same server process', () => {
     }
     await harness.arrive(503);
     await harness.lastRun().succeed();
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 504 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 504 });
   });
 
   it("cannot tell a lost event apart from another member's in a queue group", async () => {
@@ -138,7 +138,7 @@ describe('resuming on the same server process', () => {
       await harness.arrive(sequence);
       await harness.lastRun().succeed();
     }
-    expect(harness.pipeline.resumeAt(false)).toEqual({ sequence: 4 });
+    expect(harness.pipeline.duplicates.resumeAt(false)).toEqual({ sequence: 4 });
   });
 });
 
@@ -149,7 +149,7 @@ describe('a server that lost its state and whose clock is behind', () => {
       await harness.arrive(sequence, { timestampNs: 5_000 + sequence });
       await harness.lastRun().succeed();
     }
-    harness.pipeline.resumeAt(true);
+    harness.pipeline.duplicates.resumeAt(true);
     for (const sequence of [1, 2, 3]) {
       await harness.arrive(sequence, { timestampNs: 1_000 + sequence });
       await harness.lastRun().succeed();
@@ -165,7 +165,7 @@ describe('a server that lost its state and whose clock is behind', () => {
     });
     await harness.arrive(1, { timestampNs: 5_000 });
     await harness.lastRun().fail(new Error('later'));
-    harness.pipeline.resumeAt(true);
+    harness.pipeline.duplicates.resumeAt(true);
     await harness.arrive(1, { timestampNs: 6_000 });
     await harness.lastRun().succeed();
     harness.pipeline.stop();

@@ -784,7 +784,7 @@ it('does not wait at shutdown for the ack of an event that was left for redelive
   await harness.arrive(1);
   await harness.lastRun().succeed('left');
   let isDone = false;
-  void harness.pipeline.whenAcked().then(() => (isDone = true));
+  void harness.pipeline.table.whenAcked().then(() => (isDone = true));
   await settled();
   expect(isDone).toBe(true);
 });

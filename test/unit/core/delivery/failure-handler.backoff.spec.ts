@@ -57,7 +57,7 @@ describe('a handler with backoffMs', () => {
 
   it('gives a replayed dead letter one delivery', async () => {
     const { handler } = createHandler({ backoffMs });
-    handler.pipeline.take(makeMessage(1), { kind: 'replayed' });
+    handler.pipeline.acceptFrom(makeMessage(1), { kind: 'replayed' });
     expect(handler.lastRun().delivery.isLastAttempt()).toBe(true);
     await handler.lastRun().fail(new LaterFailure(5));
     expect(handler.deadLetters).toHaveLength(1);
@@ -66,7 +66,7 @@ describe('a handler with backoffMs', () => {
   it('postpones a parked event by the same list', async () => {
     const { handler } = createHandler({ backoffMs });
     const delays: unknown[] = [];
-    handler.pipeline.take(makeMessage(1, { redeliveryCount: 1 }), {
+    handler.pipeline.acceptFrom(makeMessage(1, { redeliveryCount: 1 }), {
       kind: 'parked',
       postpone: async (_error, _deliveries, deferMs) => void delays.push(deferMs),
       left: () => undefined,
@@ -145,7 +145,7 @@ describe('isLastAttempt()', () => {
     for (const redeliveryCount of [0, 1]) {
       const { handler } = createHandler({ backoffMs, retry: { attempts: 3 } });
       const carrier = { message: makeMessage(7, { redeliveryCount }), ackDeadlineMs: Infinity };
-      handler.pipeline.take(makeMessage(1), { kind: 'replayed', carrier });
+      handler.pipeline.acceptFrom(makeMessage(1), { kind: 'replayed', carrier });
       const isLast = handler.lastRun().delivery.isLastAttempt();
       handler.pipeline.stop();
       await handler.lastRun().fail(new Error('planned failure'));

@@ -187,7 +187,7 @@ describe('the record of an event', () => {
     const harness = new PipelineHarness({ ackWaitMs: 1_000, concurrency: 1 });
     const seen: unknown[] = [];
     harness.onEvent = ({ type }) =>
-      seen.push([type, harness.pipeline.hasFailedInFlight(1), harness.pipeline.waitingCount()]);
+      seen.push([type, harness.pipeline.table.hasFailedInFlight(1), harness.pipeline.waitingCount()]);
     await arriveAll(harness, 2);
     await harness.clock.advance(1_000);
     await harness.lastRun().fail(new Error('no'));

@@ -68,7 +68,7 @@ class Orders {
       subject: 'ticket:updated',
       options: resolveSubscriptionOptions({ version, ...options }, {}, { owner: name }),
       take: (message, source) => {
-        if (message.subject !== this.pausedSubject) this.pipeline.take(message, source);
+        if (message.subject !== this.pausedSubject) this.pipeline.acceptFrom(message, source);
       },
       run: async (data) => {
         const event = (data as Event).join('.');

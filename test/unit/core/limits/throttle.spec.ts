@@ -57,7 +57,7 @@ describe('a deferral with throttle', () => {
 
     it('begins the slow start at once if an operator ends it', async () => {
       const harness = await throttle(options, 5);
-      harness.pipeline.endThrottles(undefined);
+      harness.pipeline.scheduler.endThrottles(undefined);
       expect(started(harness)).toEqual([1, 2]);
       await harness.clock.advance(1_000);
       expect(started(harness)).toEqual([1, 2, 3]);
@@ -66,7 +66,7 @@ describe('a deferral with throttle', () => {
 
   it('with perKey continues for the keys that an operator has not named', async () => {
     const harness = await throttle({ perKey: { key: String } }, 1, ['a', 'b']);
-    harness.pipeline.endThrottles(['b']);
+    harness.pipeline.scheduler.endThrottles(['b']);
     expect(started(harness)).toEqual([1, 3, 4]);
   });
 

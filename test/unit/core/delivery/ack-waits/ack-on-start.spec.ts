@@ -148,7 +148,7 @@ describe('a waiting event with onDelivery on JetStream', () => {
 
   it('does not start after another member has taken over', async () => {
     const { harness, finishAfter, started } = await createBacklog({}, true);
-    harness.pipeline.takenOver();
+    harness.pipeline.replacedByPeer();
     await finishAfter(100);
     expect(started()).toEqual([1]);
   });

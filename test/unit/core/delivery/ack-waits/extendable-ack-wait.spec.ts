@@ -229,15 +229,15 @@ describe('events that were fetched only to be sorted', () => {
 
 it('an instance is idle while it is open, has a free slot and is not throttled', async () => {
   const instance = createInstance();
-  const seen = [instance.pipeline.isIdle()];
+  const seen = [instance.pipeline.scheduler.isIdle()];
   await instance.deliver([1]);
-  seen.push(instance.pipeline.isIdle());
+  seen.push(instance.pipeline.scheduler.isIdle());
   await instance.lastRun().fail(new LaterFailure(60_000, true));
-  seen.push(instance.pipeline.isIdle());
+  seen.push(instance.pipeline.scheduler.isIdle());
   await instance.clock.advance(60_000);
-  seen.push(instance.pipeline.isIdle());
+  seen.push(instance.pipeline.scheduler.isIdle());
   instance.pipeline.pause();
-  expect([...seen, instance.pipeline.isIdle()]).toEqual([true, false, false, true, false]);
+  expect([...seen, instance.pipeline.scheduler.isIdle()]).toEqual([true, false, false, true, false]);
 });
 
 it.each([
