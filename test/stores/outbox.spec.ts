@@ -58,6 +58,15 @@ describe('the outbox on Postgres', () => {
     cleanUpAfterTest(() => client.release(true));
     return client;
   };
+  const readMajorVersion = async () =>
+    parseInt((await postgres.pool.query('SHOW server_version')).rows[0].server_version);
+  /** An adapter with which the outbox chooses its statements for this version of Postgres. */
+  const reportVersion = (version: number) => {
+    const sql = fromPg<pg.PoolClient>(postgres.pool);
+    const query: typeof sql.query = (tx, text, values) =>
+      sql.query(tx, text.replace("current_setting('server_version_num')", `'${version}0000'`), values);
+    return { ...sql, query };
+  };
 
   it('does not compare every event with every refused one if the statistics predate the refusals', async () => {
     const schema = postgres.schema();
@@ -83,14 +92,15 @@ describe('the outbox on Postgres', () => {
     expect(await read(outbox)).toEqual([]);
   });
 
-  it.each([
+  it.for<[string, number]>([
     ['remove', 15],
     ['refuse', 15],
     ['remove', 17],
     ['refuse', 17],
   ])(
     '%s() with the statement for Postgres %i looks up each event by its position in a backlog that has no statistics',
-    async (method, version) => {
+    async ([method, version], { skip }) => {
+      skip(version === 17 && (await readMajorVersion()) < 17, 'Postgres before 17 does not get this statement');
       const schema = postgres.schema();
       const outbox = await open(createStore({ schema }));
       await postgres.pool.query(`
@@ -98,11 +108,11 @@ describe('the outbox on Postgres', () => {
       INSERT INTO ${schema}.outbox (service, subject, id, headers, payload, added_at)
         SELECT 'orders', 'orders', n, 'id=' || n, '', 0 FROM generate_series(1, 2000) AS n`);
       const refs = (await read(outbox)).slice(0, 10).map(({ ref }) => ref);
-      const sql = fromPg<pg.PoolClient>(postgres.pool);
+      const sql = reportVersion(version);
       let plan = '';
       const query = async (tx: pg.PoolClient, text: string, values: readonly unknown[]) => {
         if (/^(DELETE|UPDATE)/.test(text)) plan = JSON.stringify(await sql.query(tx, `EXPLAIN ${text}`, values));
-        return sql.query(tx, text.replace("current_setting('server_version_num')", `'${version}0000'`), values);
+        return sql.query(tx, text, values);
       };
       const explained = await open(new PostgresEventStore({ ...sql, query }, { schema }));
       const refusals = refs.map((ref) => ({ ref, error: 'full', retryAtMs: 1 }));
@@ -263,24 +273,27 @@ describe('the outbox on Postgres', () => {
     }
   });
 
-  it('does not mistake a new row for the lost one that had its position, even with the same id', async () => {
-    const schema = postgres.schema();
-    const store = createStore({ schema });
-    const outbox = await open(store);
-    const add = (addedAtMs: number) =>
-      store.transaction((tx) => outbox.add(tx, createEvent('1', { key: 'k', addedAtMs })));
-    await add(1);
-    const [{ ref }] = await read(outbox);
-    // As a failover to a lagging standby does.
-    await postgres.pool.query(`TRUNCATE ${schema}.outbox RESTART IDENTITY`);
-    await add(2);
-    const unread = await outbox.round(async (round) => {
-      await round.remove([ref]);
-      await round.refuse([{ ref, error: 'too large', retryAtMs: Date.UTC(2100, 0) }]);
-      return round.read({ limit: 10, maxBytes: 1e6, exceptRefs: [ref], exceptSubjects: [] });
-    });
-    expect(unread).toMatchObject([{ refusals: 0 }]);
-  });
+  it.each([15, 17])(
+    'does not mistake a new row for a lost one with its position and id, as on Postgres %i',
+    async (version) => {
+      const schema = postgres.schema();
+      const store = new PostgresEventStore(reportVersion(version), { schema });
+      const outbox = await open(store);
+      const add = (addedAtMs: number) =>
+        store.transaction((tx) => outbox.add(tx, createEvent('1', { key: 'k', addedAtMs })));
+      await add(1);
+      const [{ ref }] = await read(outbox);
+      // As a failover to a lagging standby does.
+      await postgres.pool.query(`TRUNCATE ${schema}.outbox RESTART IDENTITY`);
+      await add(2);
+      const unread = await outbox.round(async (round) => {
+        await round.remove([ref]);
+        await round.refuse([{ ref, error: 'too large', retryAtMs: Date.UTC(2100, 0) }]);
+        return round.read({ limit: 10, maxBytes: 1e6, exceptRefs: [ref], exceptSubjects: [] });
+      });
+      expect(unread).toMatchObject([{ refusals: 0 }]);
+    },
+  );
 
   it.each([
     ['trigger outbox_number', 'DROP TRIGGER outbox_number ON SCHEMA.outbox'],
@@ -503,29 +516,35 @@ describe('the outbox on Postgres', () => {
     it("sets the server's time limits for its own transaction only, and fails with a DatabaseError", async () => {
       const pool = openPool('-c synchronous_commit=on');
       const { schema, outbox, refs } = await fill(pool);
-      const settings = `concat_ws(' ', current_setting('lock_timeout'), current_setting('transaction_timeout'),
+      // Postgres before 17 has no transaction_timeout.
+      const [outside, inside] = (await readMajorVersion()) < 17 ? ['0 on', '10s off'] : ['0 0 on', '10s 10s off'];
+      const settings = `concat_ws(' ', current_setting('lock_timeout'), current_setting('transaction_timeout', true),
         current_setting('synchronous_commit'))`;
       await runQuick(outbox);
-      expect((await pool.query(`SELECT ${settings} AS settings`)).rows).toEqual([{ settings: '0 0 on' }]);
+      expect((await pool.query(`SELECT ${settings} AS settings`)).rows).toEqual([{ settings: outside }]);
       await pool.query(`
         CREATE FUNCTION ${schema}.fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE '%', ${settings}; END $$;
         CREATE TRIGGER fail BEFORE DELETE ON ${schema}.outbox EXECUTE FUNCTION ${schema}.fail()`);
-      const error = { name: 'DatabaseError', code: 'P0001', message: '10s 10s off' };
+      const error = { name: 'DatabaseError', code: 'P0001', message: inside };
       await expect(runQuick(outbox, { acked: refs })).rejects.toMatchObject(error);
     });
 
-    it.each([
+    it.for([
       ['0', 'ready', 3],
       ['0', 'refused', undefined],
       ['1h', 'ready', 3],
-    ])("keeps transaction_timeout at %s in a test suite's transaction, with %s events", async (limit, state, count) => {
-      const pool = openPool(`-c transaction_timeout=${limit}`);
-      const { schema, outbox } = await fill(pool);
-      if (state === 'refused') await pool.query(`UPDATE ${schema}.outbox SET error = 'full'`);
-      await pool.query('BEGIN');
-      expect((await runQuick(outbox))?.events.length).toBe(count);
-      expect((await pool.query('SHOW transaction_timeout')).rows).toEqual([{ transaction_timeout: limit }]);
-    });
+    ])(
+      "keeps transaction_timeout at %s in a test suite's transaction, with %s events",
+      async ([limit, state, count], { skip }) => {
+        skip((await readMajorVersion()) < 17, 'Postgres before 17 has no transaction_timeout');
+        const pool = openPool(`-c transaction_timeout=${limit}`);
+        const { schema, outbox } = await fill(pool);
+        if (state === 'refused') await pool.query(`UPDATE ${schema}.outbox SET error = 'full'`);
+        await pool.query('BEGIN');
+        expect((await runQuick(outbox))?.events.length).toBe(count);
+        expect((await pool.query('SHOW transaction_timeout')).rows).toEqual([{ transaction_timeout: limit }]);
+      },
+    );
 
     it('closes its connection when the relay gives up', async () => {
       const [{ schema, outbox }, client] = [await fill(), await connect()];

@@ -183,7 +183,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
       const loseConnection = (result: () => unknown) =>
         sql.transaction(async (tx) => {
           const [row] = await sql.query(tx, 'SELECT pg_backend_pid() AS pid', []);
-          await postgres.pool.query('SELECT pg_terminate_backend($1, 5000)', [row?.['pid']]);
+          await terminateBackend(row?.['pid']);
           await quietFor(50);
           return result();
         });
@@ -235,7 +235,7 @@ for (const [name, adapter] of Object.entries(adapters)) {
     it('survives an idle connection that Postgres terminates, as in a restart', async () => {
       const sql = await adapter();
       const [row] = await sql.transaction((tx) => sql.query(tx, 'SELECT pg_backend_pid() AS pid', []));
-      await postgres.pool.query('SELECT pg_terminate_backend($1, 5000)', [row?.['pid']]);
+      await terminateBackend(row?.['pid']);
       await quietFor(50);
       expect(await sql.transaction((tx) => sql.query(tx, 'SELECT 1 AS one', []))).toHaveLength(1);
     });
@@ -650,4 +650,13 @@ async function createTable(adapter: () => StanSql<unknown> | Promise<StanSql<unk
   const texts = async () =>
     (await postgres.pool.query<{ text: string }>(`SELECT text FROM ${table}`)).rows.map(({ text }) => text);
   return { sql, insert, texts };
+}
+
+/** Before Postgres 14, `pg_terminate_backend()` cannot wait for the process to end. */
+async function terminateBackend(pid: unknown): Promise<void> {
+  const { pool } = postgres;
+  await pool.query('SELECT pg_terminate_backend($1)', [pid]);
+  await eventually(
+    async () => (await pool.query('SELECT 1 FROM pg_stat_activity WHERE pid = $1', [pid])).rowCount === 0,
+  );
 }
