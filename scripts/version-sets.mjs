@@ -8,7 +8,7 @@ const assignVersions = (names, getVersion) => Object.fromEntries(names.map((name
 
 const nestTests = [
   ...selectProjects('unit', 'contract'),
-  ...['nest/', 'testing/'].map((path) => `test/unit/${path}`),
+  'test/unit/nest/',
   ...['nest', 'client-in-nest', 'filters', 'interceptors', 'other-transports', 'requests/'].map(
     (path) => `test/contract/${path}`,
   ),
@@ -17,6 +17,7 @@ const nestTests = [
 const stackTests = [
   ...nestTests,
   ...selectProjects('contract-real', 'contract-jetstream', 'stores', 'faults-real', 'faults-jetstream'),
+  'test/unit/testing/',
   'test/contract/',
   'test/stores/',
   ...['server-restart', 'resume', 'unstored-state', 'jetstream-consumers'].map((name) => `test/faults/${name}`),
@@ -62,7 +63,7 @@ export const versionSets = {
   ...Object.fromEntries(Object.entries(stacks).map(([name, stack]) => [`stack-${name}`, createStackSet(stack)])),
   'nest-10': createNestSet(stacks.common.nest),
 
-  'peers-nest-10': createNestSet('10.0.0', [...nestTests, 'test/contract/']),
+  'peers-nest-10': createNestSet('10.0.0', [...nestTests, 'test/unit/testing/', 'test/contract/']),
   'peers-nest-11': createNestSet('11.0.0'),
   // Each range names its oldest version first.
   'peers-oldest': createPeerSet((range) => /[\d.]+/.exec(range)[0]),
