@@ -69,9 +69,13 @@ function natsServerVersion(): string {
 
 /** The server's binary from `.cache/bin` or the PATH, if any. `TEST_NATS_SERVER` selects another nats-server. */
 export function findRealServer(kind: ServerKind = 'stan'): string | undefined {
-  const { name, version } = binaries[kind];
+  const { name } = binaries[kind];
   const chosen = findStackProgram(name) ?? (kind === 'jetstream' ? process.env['TEST_NATS_SERVER'] : undefined);
-  if (chosen) return resolve(chosen);
+  return chosen ? resolve(chosen) : findInstalledServer(kind);
+}
+
+function findInstalledServer(kind: ServerKind): string | undefined {
+  const { name, version } = binaries[kind];
   for (let folder = import.meta.dirname; folder !== dirname(folder); folder = dirname(folder)) {
     // Searches upwards, because the nemesis runs a compiled copy of this file from `.cache`.
     const cached = join(folder, '.cache', 'bin', name);
@@ -113,7 +117,7 @@ process.on('exit', () => {
 export class RealServer {
   readonly clusterId: string;
   private readonly kind: ServerKind;
-  private readonly binary: string;
+  private binary: string;
   private readonly options: RealServerOptions;
   private readonly folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-server-'));
   private database: ServerDatabase | undefined;
@@ -208,6 +212,11 @@ export class RealServer {
   async freeze(): Promise<void> {
     this.child?.kill('SIGSTOP');
     await eventually(() => this.standsStill(), { what: 'the server to freeze', intervalMs: 1 });
+  }
+
+  /** Makes the next start use the current version, even if this run has selected an older one. */
+  upgrade(): void {
+    this.binary = findInstalledServer(this.kind) ?? this.binary;
   }
 
   /** Resumes a frozen server. */
