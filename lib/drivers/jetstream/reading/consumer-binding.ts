@@ -252,7 +252,7 @@ export class ConsumerBinding {
     if (!isReading && found !== undefined) this.checkTakeover(found);
     let newStart: NewStart | undefined;
     const startAt = async (): Promise<AbsoluteStart> => {
-      newStart = await followed.start(lookup);
+      newStart = await followed.findStart(lookup);
       return newStart.startAt;
     };
     const target = {
@@ -272,7 +272,8 @@ export class ConsumerBinding {
     });
     assertPinningSupported(consumer, request);
     // A deletion is reported even if a peer was the first to create the replacement.
-    if (newStart !== undefined && (isNew || lookup.hasDeleted === true)) this.notices.reportRecreated(newStart);
+    if (newStart?.warning !== undefined && (isNew || lookup.hasDeleted === true))
+      this.notices.warn(newStart.warning.reason, newStart.warning.advice);
     if (isFirst && isNew && request.durableName !== undefined && request.startAt === 'first' && hasEvents(consumer)) {
       const predecessor = await findPredecessor(api, stream.config.name, request).catch(() => undefined);
       if (predecessor !== undefined) this.notices.reportPredecessor(stream.config.name, predecessor);
@@ -286,7 +287,7 @@ export class ConsumerBinding {
     // A pinned client holds its deferred events, so the pipeline reports them.
     if (request.singleActive !== true && !this.subscription.isClosed())
       this.ackPendingLimit.check(consumer, this.subscription.requests.unackedCount());
-    followed.follow(lookup, consumer, { isMadeHere: isNew, isReading });
+    followed.follow(lookup, consumer, { isCreatedHere: isNew, isReading });
     this.subscription.acks.follow(stream.config.name, consumer);
     this.wasSoleReader = getSoleReader(consumer.config) === clientId;
     this.hadEvents ??= hasEvents(consumer);

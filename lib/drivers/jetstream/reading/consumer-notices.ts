@@ -7,7 +7,6 @@ import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
-import type { NewStart } from './followed-stream.js';
 
 interface ConsumerNoticesHost {
   readonly clientId: string;
@@ -40,11 +39,6 @@ export class ConsumerNotices {
   reportLimits(config: ConsumerConfig): void {
     this.warnOfInactiveThreshold(config);
     this.warnOfShortAckWait(config);
-  }
-
-  /** The server's list of pending redeliveries was deleted with the old consumer. */
-  reportRecreated({ why, advice }: NewStart): void {
-    if (why !== undefined && advice !== undefined) this.warn(why, advice);
   }
 
   /** Call it when a new durable starts at the first event of its stream. */

@@ -3,6 +3,13 @@ import type { ConsumerInfo, StreamInfo } from '../jetstream-api.js';
 import { stageKey } from '../jetstream-streams.js';
 import { consumerMetadata } from './service-consumer.js';
 
+/** A consumer that would skip stored events, and its stream at that time. */
+export interface OutdatedConsumer {
+  readonly stream: StreamInfo;
+  readonly consumer: ConsumerInfo;
+  readonly evidence: string;
+}
+
 /** What a subscription knows from reading the consumer. */
 interface ReadHistory {
   /** A sequence that this very consumer had reached, and whose event the stream has lost since. */

@@ -28,7 +28,7 @@ export interface StreamChange {
 
 export interface FollowOptions {
   /** This subscription created the consumer, to continue from the previous one. */
-  readonly isMadeHere: boolean;
+  readonly isCreatedHere: boolean;
   /** Deliveries have not been interrupted. */
   readonly isReading: boolean;
 }
@@ -45,17 +45,17 @@ export class StreamPosition {
   private consumer: ConsumerInfo | undefined;
   private last: Mark = { sequence: 0, timestampNs: 0 };
   /** The last event at each heartbeat within the past ack wait, oldest first. */
-  private servedTo: Mark[] = [];
+  private heartbeatMarks: Mark[] = [];
   /** Up to this sequence the server may redeliver handled events as new, because it has lost some of its state. */
-  private sentAgainTo = 0;
+  private duplicatesUpTo = 0;
   /** The position at which a consumer without any deliveries was first followed. */
-  private followedFrom: Mark | undefined;
+  private startMark: Mark | undefined;
   private mayReadEvents = true;
 
   constructor(private readonly api: JetStreamApi) {}
 
-  /** The name of the stream; `undefined` if none is followed yet. */
-  get name(): string | undefined {
+  /** `undefined` if no stream is followed yet. */
+  get streamName(): string | undefined {
     return this.stream?.config.name;
   }
 
@@ -75,28 +75,29 @@ export class StreamPosition {
 
   /** The position one ack wait ago. Every event up to there was handled or deferred, or keeps failing. */
   get handledTo(): Mark {
-    return this.servedTo[0] ?? this.last;
+    return this.heartbeatMarks[0] ?? this.last;
   }
 
   arrived({ sequence, timestampNs, redeliveryCount }: JetStreamMessage): void {
     if (sequence > this.last.sequence) {
       this.last = { sequence, timestampNs };
-      if (sequence > this.sentAgainTo) this.sentAgainTo = 0;
-    } else if (redeliveryCount === 0 && this.sentAgainTo === 0) {
+      if (sequence > this.duplicatesUpTo) this.duplicatesUpTo = 0;
+    } else if (redeliveryCount === 0 && this.duplicatesUpTo === 0) {
       // The consumer was reset to an earlier position.
       this.last = { sequence, timestampNs };
-      this.servedTo = [this.last];
+      this.heartbeatMarks = [this.last];
     }
   }
 
+  /** There are `count` heartbeats per ack wait. */
   heartbeat(count: number): void {
-    this.servedTo.push(this.last);
-    if (this.servedTo.length > count + 1) this.servedTo.shift();
+    this.heartbeatMarks.push(this.last);
+    if (this.heartbeatMarks.length > count + 1) this.heartbeatMarks.shift();
   }
 
   /** Whether a handled event should be handled again because the consumer was reset. */
   isWantedAgain({ redelivered, sequence }: JetStreamMessage): boolean {
-    return !redelivered && sequence > this.sentAgainTo;
+    return !redelivered && sequence > this.duplicatesUpTo;
   }
 
   /**
@@ -119,39 +120,52 @@ export class StreamPosition {
     return { kind: 'recreated' };
   }
 
-  /** Records the stream and consumer that the subscription reads from now. */
+  /**
+   * Records the stream and consumer that the subscription reads from now.
+   *
+   * | consumer               | stream  | position                | a handled event that arrives as new |
+   * | ---------------------- | ------- | ----------------------- | ----------------------------------- |
+   * | continues the previous | same    | kept                    | is a duplicate                      |
+   * | created here           | changed | taken from the consumer | is a duplicate                      |
+   * | any other, or reset    | either  | taken from the consumer | runs again                          |
+   */
   follow(
     stream: StreamInfo,
     consumer: ConsumerInfo,
-    { isMadeHere, isReading, isSameStream }: FollowOptions & { readonly isSameStream: boolean },
+    { isCreatedHere, isReading, isSameStream }: FollowOptions & { readonly isSameStream: boolean },
   ): void {
-    const { sequence: before } = this.last;
-    const continues = isMadeHere || (isSameStream && this.isContinuation(consumer));
-    const { stream_seq: position, consumer_seq: sentCount } = consumer.delivered;
-    if (!continues) this.sentAgainTo = 0;
-    else if (position < before && (isMadeHere || !isReading)) this.sentAgainTo = Math.max(before, this.sentAgainTo);
+    const { delivered } = consumer;
+    const continues = isCreatedHere || (isSameStream && this.isContinuation(consumer));
+    // While deliveries continue, they may simply have overtaken the response.
+    const isBehind = delivered.stream_seq < this.last.sequence && (isCreatedHere || !isReading);
+    if (!continues) this.duplicatesUpTo = 0;
+    else if (isBehind) this.duplicatesUpTo = Math.max(this.last.sequence, this.duplicatesUpTo);
+
+    // An operator may start a consumer beyond the end, which must not look like a loss at the next check.
+    const toMark = (sequence = 0): Mark => ({ sequence: Math.min(sequence, stream.state.last_seq), timestampNs: 0 });
+    if (isSameStream && continues) {
+      if (isCreatedHere) this.heartbeatMarks = [this.handledTo];
+      // Other members of the group may have handled more.
+      const acked = toMark(consumer.ack_floor?.stream_seq);
+      if (acked.sequence > this.last.sequence) this.last = acked;
+    } else {
+      this.last = toMark(getAckFloor(consumer));
+      this.heartbeatMarks = [this.last];
+    }
+    this.startMark = delivered.consumer_seq > 0 ? undefined : this.last;
     this.stream = stream;
     this.consumer = consumer;
-    const isKept = isSameStream && continues;
-    const ackFloor = isKept ? consumer.ack_floor?.stream_seq : getAckFloor(consumer);
-    // An operator may start a consumer beyond the end, which must not look like a loss at the next check.
-    const handledTo = Math.min(ackFloor ?? 0, stream.state.last_seq);
-    if (isMadeHere) this.servedTo = [this.handledTo];
-    // Other members of the group may have handled more.
-    if (!isKept || handledTo > before) this.last = { sequence: handledTo, timestampNs: 0 };
-    if (!isKept) this.servedTo = [this.last];
-    this.followedFrom = sentCount > 0 ? undefined : this.last;
   }
 
   /** Fetches the time of the last event if another member or an earlier process received it. Never rejects. */
-  async loadTimestamp(which: EventSelector = { seq: this.last.sequence }): Promise<void> {
+  async loadTimestamp(selector: EventSelector = { seq: this.last.sequence }): Promise<void> {
     const { stream, last } = this;
     if (stream === undefined || last.sequence === 0 || last.timestampNs > 0) return;
-    const timestampNs = await this.getStoredTimeNs(stream.config.name, which).catch(() => undefined);
+    const timestampNs = await this.readStoredAtNs(stream.config.name, selector).catch(() => undefined);
     if (timestampNs === undefined) return;
     const known = { ...last, timestampNs };
-    this.servedTo = this.servedTo.map((mark) => (mark === last ? known : mark));
-    if (this.followedFrom === last) this.followedFrom = known;
+    this.heartbeatMarks = this.heartbeatMarks.map((mark) => (mark === last ? known : mark));
+    if (this.startMark === last) this.startMark = known;
     if (this.last === last) this.last = known;
   }
 
@@ -159,14 +173,14 @@ export class StreamPosition {
    * When the followed stream stored its last event of a subject that has moved. Without such an event, a time after
    * which none was received.
    */
-  async lastLeftAtMs(which: EventSelector): Promise<number> {
-    const found = this.stream === undefined ? undefined : await this.storedAtMs(this.stream.config.name, which);
+  async findMovedAfterMs(selector: EventSelector): Promise<number> {
+    const found = this.stream === undefined ? undefined : await this.readStoredAtMs(this.stream.config.name, selector);
     return found ?? this.lastStoredAtMs ?? Date.parse(this.consumer?.created ?? '');
   }
 
   /** When an event was stored; `undefined` if there is none, or if the user lacks the permission. */
-  async storedAtMs(stream: string, which: EventSelector): Promise<number | undefined> {
-    const timestampNs = await this.getStoredTimeNs(stream, which);
+  async readStoredAtMs(stream: string, selector: EventSelector): Promise<number | undefined> {
+    const timestampNs = await this.readStoredAtNs(stream, selector);
     return timestampNs === undefined ? undefined : timestampNs / nsPerMs;
   }
 
@@ -176,16 +190,16 @@ export class StreamPosition {
     { sequence, timestampNs }: Mark,
   ): Promise<'stored' | 'lost' | 'unknown'> {
     if (state.last_seq < sequence) return 'lost';
-    const storedNs = timestampNs === 0 ? undefined : await this.getStoredTimeNs(config.name, { seq: sequence });
+    const storedNs = timestampNs === 0 ? undefined : await this.readStoredAtNs(config.name, { seq: sequence });
     if (storedNs === undefined) return 'unknown';
     return Math.abs(storedNs - timestampNs) > maxDecodingErrorNs ? 'lost' : 'stored';
   }
 
   /** `undefined` if the event was deleted, or if the user lacks the permission. */
-  private async getStoredTimeNs(stream: string, which: EventSelector): Promise<number | undefined> {
+  private async readStoredAtNs(stream: string, selector: EventSelector): Promise<number | undefined> {
     if (!this.mayReadEvents) return undefined;
     try {
-      const { message } = await this.api.getEvent(stream, which);
+      const { message } = await this.api.getEvent(stream, selector);
       return Date.parse(message.time) * nsPerMs;
     } catch (error) {
       if (isForbidden(error)) this.mayReadEvents = false;
@@ -197,12 +211,12 @@ export class StreamPosition {
   /** Whether a consumer is the previous one, or was created by another member of the group to continue it. */
   private isContinuation(consumer: ConsumerInfo): boolean {
     const { config, delivered } = consumer;
-    const madeAfter = config.metadata?.[consumerMetadata.after];
+    const predecessor = config.metadata?.[consumerMetadata.after];
     if (!isSameConsumer(this.consumer, consumer))
-      return madeAfter !== undefined && isSameTime(madeAfter, this.consumer?.created ?? '');
+      return predecessor !== undefined && isSameTime(predecessor, this.consumer?.created ?? '');
+    const wasReset = delivered.consumer_seq === 0 && this.last !== this.startMark;
     // A killed server loses only its most recent deliveries.
-    const isAsBefore = delivered.consumer_seq > 0 || this.last === this.followedFrom;
-    return isAsBefore && delivered.stream_seq >= this.handledTo.sequence;
+    return !wasReset && delivered.stream_seq >= this.handledTo.sequence;
   }
 }
 

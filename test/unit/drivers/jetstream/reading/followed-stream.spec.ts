@@ -55,7 +55,7 @@ async function follow(first = toConsumer(50)) {
   };
   const followed = new FollowedStream({ subject: 'order', durableName: 'mail' } as never, 'mail', host as never);
   const find = async () => (await Promise.all([followed.find(), settled().then(() => clock.advance(5_000))]))[0];
-  followed.follow(await find(), first as never, { isMadeHere: false, isReading: false });
+  followed.follow(await find(), first as never, { isCreatedHere: false, isReading: false });
   await settled();
   return { server, followed, find };
 }
@@ -132,8 +132,8 @@ it.each([
 ])('a durable is replaced with the evidence "%s"', async (evidence, damage, sequence) => {
   const { server, followed, find } = await follow();
   Object.assign(server, damage);
-  const start = await followed.start(await find());
-  expect(start).toMatchObject({ why: expect.stringContaining(evidence), startAt: { sequence } });
+  const start = await followed.findStart(await find());
+  expect(start).toMatchObject({ warning: { reason: expect.stringContaining(evidence) }, startAt: { sequence } });
   expect(server.deletions).toBe(1);
 });
 
@@ -141,7 +141,7 @@ it('the replacement starts at the ack floor of an outdated durable that a peer h
   const { server, followed, find } = await follow();
   server.stream = toStream(45);
   server.consumers = [toConsumer(50, { ack_floor: { stream_seq: 30 } }), undefined];
-  expect((await followed.start(await find())).startAt).toEqual({ sequence: 31 });
+  expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 31 });
   expect(server.deletions).toBe(0);
 });
 
@@ -149,7 +149,7 @@ describe('the replacement of a durable without an ack', () => {
   it('starts after the history if nothing was delivered', async () => {
     const { server, followed, find } = await follow(toConsumer(50, noAck, { deliver_policy: 'new' }));
     server.consumers = [undefined];
-    expect((await followed.start(await find())).startAt).toEqual({ sequence: 51 });
+    expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 51 });
   });
 
   describe.each([
@@ -167,7 +167,7 @@ describe('the replacement of a durable without an ack', () => {
       const { server, followed, find } = await follow(consumer);
       followed.arrived({ sequence: 50, timestampNs: Date.parse(at(50)) * 1e6 } as never);
       Object.assign(server, damage);
-      expect((await followed.start(await find())).startAt).toEqual({ sequence });
+      expect((await followed.findStart(await find())).startAt).toEqual({ sequence });
     });
   });
 });

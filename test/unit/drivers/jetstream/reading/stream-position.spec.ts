@@ -40,7 +40,7 @@ function memoryAt(sequence: number, stored: (seq: number) => Date = storedAt) {
   const request = (_: string, { seq }: { seq: number }) =>
     Promise.resolve({ message: { seq, time: stored(seq).toISOString() } });
   const memory = new StreamPosition({ getEvent: request } as unknown as JetStreamApi);
-  const reading = { isMadeHere: false, isReading: false };
+  const reading = { isCreatedHere: false, isReading: false };
   memory.follow(stream(0), consumer({ sent: 0 }), { ...reading, isSameStream: false });
   for (let next = 1; next <= sequence; next += 1) memory.arrived(message(next));
   for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
@@ -90,7 +90,7 @@ describe("a subscription's record of handled events", () => {
 
   it('advances past events that other group members have handled', async () => {
     const { memory } = memoryAt(5);
-    memory.follow(stream(20), consumer({ sent: 20 }), { isMadeHere: false, isReading: true, isSameStream: true });
+    memory.follow(stream(20), consumer({ sent: 20 }), { isCreatedHere: false, isReading: true, isSameStream: true });
     await memory.loadTimestamp();
     for (let beat = 0; beat < 3; beat += 1) memory.heartbeat(1);
     expect(memory.handledTo).toEqual({ sequence: 20, timestampNs: storedAt(20).getTime() * 1e6 });
@@ -112,7 +112,7 @@ describe('the time of an event, decoded from its ack subject and from the API', 
     subject.read(bytes, 0, bytes.length);
     const time = new Date(Number(storedNs / 1_000_000n)).toISOString().replace('Z', `${String(storedNs).slice(-6)}Z`);
     const position = new StreamPosition({ getEvent: () => Promise.resolve({ message: { time } }) } as never);
-    position.follow(stream(0), consumer({ sent: 0 }), { isMadeHere: true, isReading: false, isSameStream: false });
+    position.follow(stream(0), consumer({ sent: 0 }), { isCreatedHere: true, isReading: false, isSameStream: false });
     return position.findChange(stream(1), undefined, subject);
   }
 
