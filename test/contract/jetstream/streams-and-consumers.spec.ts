@@ -125,8 +125,8 @@ contract(
       // The operator's connection reconnects on its own schedule.
       const after = await eventually(() => listConsumers(stream), { what: 'the consumers' });
       expect(after).toMatchObject([{ name: before!.name }]);
-      // nats-server 2.10 reports a different fraction of a millisecond.
-      expect(Date.parse(after[0]!.created) - Date.parse(before!.created)).toBeLessThanOrEqual(1);
+      // After a restart, nats-server 2.10 reports when it created the consumer's files, which is a little later.
+      expect(Date.parse(after[0]!.created)).toBeLessThanOrEqual(Date.parse(before!.ts!));
       await app.close();
       expect(await listConsumers(stream)).toEqual([]);
     });
