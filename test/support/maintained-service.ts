@@ -1,5 +1,6 @@
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import type { ClientStan, StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
+import { firstValueFrom } from 'rxjs';
 import { expect } from 'vitest';
 import { cleanUpAfterTest } from './cleanup.js';
 import { listenerFor, upTo } from './contract.js';
@@ -63,6 +64,13 @@ export class MaintainedService {
     await this.confirmAcks();
     this.endOfRuns = latch();
     await this.publish(upTo(random.integer(0, 2)).map(() => 'running'));
+  }
+
+  /** STAN would pass the events of an instance that is still reconnecting to its peers. */
+  async waitUntilConnected(): Promise<void> {
+    const connections = [this.client, ...this.instances.map(({ server }) => server)];
+    for (const { status } of connections)
+      await eventually(async () => expect(await firstValueFrom(status)).toBe('connected'), { timeoutMs });
   }
 
   /** Replaces the oldest instance. */
