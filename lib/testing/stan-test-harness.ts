@@ -1,6 +1,6 @@
 import type { InjectionToken } from '@nestjs/common';
 import { durationToMs } from '../broker/clock/virtual-clock.js';
-import type { Duration } from '../broker/index.js';
+import type { Duration, StanBrokerOptions } from '../broker/index.js';
 import { StanBroker } from '../broker/index.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { encodePauses } from '../core/instances/pauses.js';
@@ -68,16 +68,13 @@ export class StanTestHarness {
    * Starts a broker on a free port, then the app, and resolves once the app is listening. If it rejects, everything is
    * closed.
    */
-  static start(
-    options: Omit<StanTestHarnessOptions, 'broker'> & { readonly broker?: StanTestHarnessOptions['broker'] | 'stan' },
-  ): Promise<StanTestHarness>;
-  /** Starts a broker and the app. */
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- `Parameters<typeof start>` reads the last overload
-  static start(options: StanTestHarnessOptions): Promise<StanTestHarness>;
   static async start(
-    options: Omit<StanTestHarnessOptions, 'broker'> & { readonly broker?: StanTestHarnessOptions['broker'] | 'stan' },
+    options: Omit<StanTestHarnessOptions, 'broker'> & {
+      // The intersection accepts 'stan', and keeps this parameter's type assignable to `StanTestHarnessOptions`.
+      readonly broker?: StanTestHarnessOptions['broker'] | ('stan' & StanBrokerOptions);
+    },
   ): Promise<StanTestHarness> {
-    const wanted =
+    const wanted: StanBrokerOptions | undefined =
       options.broker === 'jetstream' ? { jetstream: true } : options.broker === 'stan' ? {} : options.broker;
     assertObjectIfSet(wanted, 'StanTestHarness', 'broker');
     assertObjectIfSet(options.server, 'StanTestHarness', 'server');
