@@ -1,6 +1,6 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import type { ReadPacket, WritePacket } from '@nestjs/microservices';
-import { lastValueFrom } from 'rxjs';
+import { identity, lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
@@ -282,7 +282,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {
     // Nest's callback calls `serializeResponse()` and `serializeError()` itself.
-    const sender = { ...this.requestSender, hooks: undefined };
+    const sender = { ...this.requestSender, serializeResponse: identity, serializeError: identity };
     const subscription = sendRequest(sender, { ...packet, options: undefined, isStream: true }).subscribe({
       next: (response) => callback({ response }),
       error: (err: unknown) => callback({ err, isDisposed: true }),
@@ -344,10 +344,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
-      hooks: {
-        serializeResponse: (response): unknown => this.serializeResponse(response),
-        serializeError: (err): unknown => this.serializeError(err),
-      },
+      serializeResponse: (response): unknown => this.serializeResponse(response),
+      serializeError: (err): unknown => this.serializeError(err),
       listeners: this.requestListeners,
       attributes: { clientId: connection.clientId, ...getServerAddress(connection.servers) },
       contracts: mergeRequestContracts(requests),

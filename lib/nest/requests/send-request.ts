@@ -25,7 +25,7 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
     const request = toOutgoingRequest(sender, call);
     const { subject, headers, signal } = request;
     signal?.throwIfAborted();
-    const { telemetry, listeners, hooks } = sender;
+    const { telemetry, listeners } = sender;
     const scope = new AsyncResource('StanRequest');
     let outcome: RequestOutcome = 'cancelled';
     const notify = (action: () => void): void =>
@@ -33,7 +33,7 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
         try {
           action();
         } catch (error) {
-          // A hook has thrown.
+          // A subclass's `serializeResponse()` or `serializeError()` has thrown.
           subscriber.error(error);
         }
       });
@@ -41,12 +41,12 @@ export function sendRequest(sender: RequestSender, call: RequestCall): Observabl
       next: (value) => {
         outcome = 'succeeded';
         const isReply = call.isStream || value !== undefined;
-        notify(() => subscriber.next(hooks !== undefined && isReply ? hooks.serializeResponse(value) : value));
+        notify(() => subscriber.next(isReply ? sender.serializeResponse(value) : value));
       },
       error: (error: unknown) => {
         outcome = classifyRequestError(error);
         // The `err` of a reply is parsed JSON. An `Error` comes from this client, and keeps its type and code.
-        notify(() => subscriber.error(hooks === undefined || isError(error) ? error : hooks.serializeError(error)));
+        notify(() => subscriber.error(isError(error) ? error : sender.serializeError(error)));
       },
       complete: () => {
         outcome = 'succeeded';
@@ -112,12 +112,6 @@ interface RequestCall extends Pick<OutgoingRequest, 'pattern' | 'data' | 'isStre
   readonly options: StanSendOptions | undefined;
 }
 
-/** The methods of Nest's `ClientProxy` with which a subclass converts replies. */
-interface ReplyHooks {
-  serializeResponse(response: unknown): unknown;
-  serializeError(err: unknown): unknown;
-}
-
 /**
  * The options of one request.
  * @throws InvalidOptionError (STAN_INVALID_OPTION) for an illegal value
@@ -148,7 +142,8 @@ export class StanSendOptions {
 /** What a request needs of its `ClientStan`. */
 export interface RequestSender {
   readonly timeoutMs: number;
-  readonly hooks: ReplyHooks | undefined;
+  readonly serializeResponse: (response: unknown) => unknown;
+  readonly serializeError: (err: unknown) => unknown;
   readonly contracts: ReadonlyMap<string, RequestRules>;
   readonly telemetry: SafeTelemetry | undefined;
   readonly attributes: Pick<RequestAttributes, 'clientId' | 'serverAddress' | 'serverPort'>;
