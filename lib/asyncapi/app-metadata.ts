@@ -1,5 +1,6 @@
 import type { INestApplicationContext } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import { inspect, isDeepStrictEqual } from 'node:util';
 import type { ContractRules } from '../core/payload/contract-rules.js';
 import { mergeRequestContracts } from '../core/payload/request-rules.js';
 import type { RequestRules } from '../core/payload/request-rules.js';
@@ -12,7 +13,9 @@ import type { NestPatterns } from '../nest/metadata/handler-metadata.js';
 import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
 import { namedServiceToken } from '../nest/module/named-service.js';
 import type { NamedService } from '../nest/module/named-service.js';
+import { isNest10 } from '../nest/patches/nest-versions.js';
 import { getDefaultQueue } from '../nest/requests/request-handlers.js';
+import { clientOptionsToken } from '../nest/stan.module.js';
 
 export interface HandlerInfo {
   readonly subject: string;
@@ -51,7 +54,7 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
   const clients: ClientInfo[] = [];
   const requests: RequestInfo[] = [];
   let unreadClients = 0;
-  const modules = [...getModules(app).values()];
+  const modules = omitRepeatedRegistrations([...getModules(app).values()]);
   const server = getHandlerDefaults(modules, defaults);
   for (const module of modules) {
     const methods = [...module.controllers.values()].flatMap(({ metatype }) =>
@@ -68,6 +71,28 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
     requests.push(...listSentRequests(provided?.name ?? 'default', provided?.requests));
   }
   return { handlers, clients, requests, unreadClients };
+}
+
+/**
+ * On Nest 10 a repeated registration is listed once. `StanModule` keeps Nest from merging its modules, so they are compared
+ * here: by contracts, service name, factory and options. `inspect()` treats two calls of `jetstream()` as equal.
+ */
+function omitRepeatedRegistrations(modules: readonly NestModule[]): readonly NestModule[] {
+  if (!isNest10()) return modules;
+  const seen: unknown[] = [];
+  return modules.filter(({ providers }) => {
+    if (!providers.has(clientContractToken)) return true;
+    const options = providers.get(clientOptionsToken);
+    const key = [
+      providers.get(clientContractToken)?.instance,
+      (providers.get(namedServiceToken)?.instance as NamedService | undefined)?.service,
+      options?.metatype?.toString(),
+      inspect(options?.instance),
+    ];
+    const isRepeated = seen.some((other) => isDeepStrictEqual(other, key));
+    seen.push(key);
+    return !isRepeated;
+  });
 }
 
 /** If an app has several services, a handler cannot be attributed to one of them. */

@@ -3,6 +3,7 @@ import { Controller, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { HttpAdapterHost, NestFactory } from '@nestjs/core';
 import { ClientStan, defineEvents, StanEventPattern, StanModule, startService } from 'nestjs-stan';
+import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { StanMetricsModule } from 'nestjs-stan/prometheus';
@@ -101,6 +102,23 @@ describe('two registrations', () => {
   ])('share a client only on Nest 10 if they repeat %s with a fixed id', async (_, register, warningCount) => {
     const { clients, warnings } = await injectClients([register(), register()]);
     expect([new Set(clients).size, warnings.length]).toEqual(nestMajor < 11 ? [1, warningCount] : [2, 0]);
+  });
+
+  const contract = defineEvents({ placed: z.number() });
+
+  it.each([
+    ['repeat register()', () => StanModule.register({ ...fixed, contract, driver: jetstream() }), 1],
+    ['repeat registerAsync()', () => StanModule.registerAsync({ contract, useFactory: () => fixed }), 1],
+    ['repeat forRootAsync()', () => StanModule.forRootAsync({ contract, useFactory: () => ({ service: 'a' }) }), 1],
+    ['have two client ids', (clientId) => StanModule.register({ ...fixed, contract, clientId }), 2],
+  ])('have one AsyncAPI operation per distinct registration on Nest 10 if they %s', async (_, register, count) => {
+    for (const preview of [true, false]) {
+      const module = moduleOf({ imports: ['east', 'west'].map(register) });
+      const app = await NestFactory.create(module, { preview, logger: false, abortOnError: false });
+      cleanUpAfterTest(() => app.close());
+      const { operations } = await createAsyncApiDocument(app, { info: { title: 'shop', version: '1' } });
+      expect(Object.keys(operations)).toHaveLength(nestMajor < 11 ? count : 2);
+    }
   });
 
   it("do not keep Nest 10 from merging the app's own modules that import them", async () => {
