@@ -166,6 +166,17 @@ describe('a waiting event with onDelivery on STAN', () => {
     expect(started()).toEqual(expected);
   });
 
+  it('is not overtaken at the end of its ack wait if the handler has several slots', async () => {
+    const { harness, pass, finishAfter, started } = await createBacklog({ concurrency: 2 });
+    await harness.arrive(3);
+    await pass(ackWaitMs / 2);
+    await harness.arrive(4);
+    await finishAfter(ackWaitMs / 2 - 500);
+    await pass(500);
+    await harness.arrive(3, { redeliveryCount: 1 });
+    expect(started()).toEqual([1, 2, 3]);
+  });
+
   it('is not overtaken while a resumed durable postpones its redelivery', async () => {
     const { harness, pass, finishAfter, started } = await createBacklog({}, false, { isResumed: true });
     await pass(ackWaitMs);
