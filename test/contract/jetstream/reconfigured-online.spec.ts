@@ -8,7 +8,7 @@ import { fresh } from '../../support/fresh.js';
 import { createOperatorStream } from '../../support/operator-stream.js';
 import { natsServerMinor, startRealServer } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
-import { eventually, quietFor } from '../../support/wait.js';
+import { eventually, latch, quietFor } from '../../support/wait.js';
 
 /** A subscription checks its stream after a few heartbeats without an event. */
 const soon = { timeoutMs: 40_000 };
@@ -58,6 +58,23 @@ contract(
       await manager.streams.update(name, { subjects: [subject], sources: [] });
       await publish(4);
       await eventually(() => expect(seen).toEqual([1, 2, 3, 4]), soon);
+    });
+
+    it('with onDelivery, continues in another stream if the stream of a waiting event is deleted', async () => {
+      const { stream, subject, manager, seen, publish } = await setUpStream();
+      const released = latch();
+      const options = { ...durableQueue('orders'), ackMode: 'onDelivery', concurrency: 1, maxInFlight: 8 } as const;
+      const listener = listenerFor(subject, options, (data) => released.promise.then(() => void seen.push(data)));
+      const { server } = await t.app({ controllers: [listener] });
+      await publish(1, 2);
+      await eventually(() => expect(server.load()).toMatchObject([{ running: 1, waiting: 1 }]));
+      await manager.streams.delete(stream);
+      await manager.streams.add({ name: fresh('NEW'), subjects: [subject] });
+      // An event that has just arrived would start without a ping.
+      await quietFor(50);
+      released.open();
+      await publish(3);
+      await eventually(() => expect(seen).toEqual([1, 2, 3]), soon);
     });
 
     it('does not handle events again if its subject is moved to another stream and back', async () => {
