@@ -138,6 +138,19 @@ contract(
       await t.eventually(() => runs.length >= 2, { timeoutMs: 15_000 });
     });
 
+    t.only('dedup', 'with noOverlap, skip due times if a required consumer records another durableName', async () => {
+      const { service, runs, start } = createJob('* * * * * *', { noOverlap: true, ackMode: 'manual' });
+      const consumerName = () => service;
+      await (await start({ driver: jetstream({ consumerName }), schedules: false })).close();
+      const { log } = await start({
+        driver: jetstream({ consumerName, consumers: 'require' }),
+        subscription: { ...durableQueue(service), durableName: 'renamed' },
+      });
+      const hasSkipped = () => log.some(({ text }) => text.includes('skipped the run'));
+      await t.eventually(() => runs.length > 0 && hasSkipped(), { timeoutMs: 15_000 });
+      expect(new Set(runs.map(({ dueAt }) => dueAt)).size).toBe(1);
+    });
+
     it('start with noOverlap beside an inbox, and warn on STAN unless the schedule is off', async () => {
       const { start } = createJob('0 2 * * *', { noOverlap: true, inbox: { id: 'header' } });
       const countWarnings = async (options = {}) => {

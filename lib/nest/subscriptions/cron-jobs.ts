@@ -128,7 +128,8 @@ export class CronJobs {
   }: SubscribableHandler): Promise<SubscriptionDetails | undefined> {
     const channel = await this.context.driver.channels?.channel(subject);
     const durables = channel === undefined ? [] : ownSubscriptions(channel, service);
-    return durables.find(({ durableName }) => durableName === options.durableName);
+    // A consumer that is managed elsewhere may not record the handler's `durableName`.
+    return durables.find(({ durableName }) => durableName === options.durableName) ?? durables[0];
   }
 
   /** Of two services that clash, the one that starts later finds the other. */
