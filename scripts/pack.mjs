@@ -26,7 +26,8 @@ try {
 } finally {
   manifest('--restore');
 }
-const [{ filename, size, entryCount }] = JSON.parse(packed);
+// npm 12 prints an object with the package as its key, and earlier versions an array.
+const [{ filename, size, entryCount }] = Object.values(JSON.parse(packed));
 renameSync(join(folder, filename), wanted);
 rmSync(folder, { recursive: true });
 console.log(`packed ${filename}: ${entryCount} files, ${Math.round(size / 1024)} kB`);
