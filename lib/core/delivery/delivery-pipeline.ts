@@ -25,7 +25,8 @@ import type { EventOwner, TrackedEvent } from './tracked-event.js';
 
 /**
  * The single entry point to a handler. It admits delivered, parked and replayed events to the scheduler, which has the
- * runner call the handler. Each ack ends in `acked()`. Callers may query its parts, but pause and stop it as a whole.
+ * runner call the handler. The first ack of an admitted event ends in `acked()`; a duplicate is acked directly.
+ * Callers may query its parts, but pause and stop it as a whole.
  */
 export class DeliveryPipeline {
   readonly table: EventTable;

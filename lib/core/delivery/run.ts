@@ -160,6 +160,7 @@ export class Run implements HandlerDelivery {
     const abort = this.lastAbort;
     if (abort === undefined || this.afterAbort === 'acked') return;
     if (this.isAbandoned) throw abort.reason;
+    // The reasons differ if a timeout or an operator aborted the run before the shutdown.
     const isOnlyShutdown = abort.cause === 'shutdown' && abort.reason === this.abortReason;
     if (isOnlyShutdown) {
       if (!this.isSignalRead) return;

@@ -8,8 +8,10 @@ import type { PendingMessage, Source } from './sources.js';
  * What a handler knows about one event, across its deliveries. A message that arrives again while the event is here
  * renews its delivery; there is never a second one. CONTRIBUTING.md has a diagram of the states.
  *
- * A delivery is one stay of the event in this process, a run is one start of its handler, and a try is the number of a run
- * within its delivery. Other classes read the fields, and change them only through the methods.
+ * A delivery begins when the event is admitted, and lasts until `endDelivery()`; the server also counts each renewal as one.
+ * A run is one start by the scheduler, and a try is the number of a run within its delivery.
+ *
+ * Other classes read the fields, and change them only through the methods.
  */
 export class TrackedEvent implements PendingMessage {
   state: EventState = 'queued';
@@ -209,6 +211,7 @@ export class TrackedEvent implements PendingMessage {
     this.expectRedelivery(nowMs, 0);
   }
 
+  /** A delivery without a run is not a failure. If it ends while a retry waits, the next delivery continues its tries. */
   endDelivery(): void {
     if (this.tries === 0) this.discount();
     else if (this.state !== 'running') this.carriedTries += this.tries;
@@ -228,6 +231,7 @@ export class TrackedEvent implements PendingMessage {
     if (!this.message.ack()) return false;
     this.settled = true;
     this.owner.onAcked(this, true);
+    // This must follow `onAcked()`, which records only delivered events as handled.
     this.source = ackedOnArrival;
     return true;
   }
