@@ -20,9 +20,14 @@ const stackTests = [
   'test/unit/testing/',
   'test/contract/',
   'test/stores/',
-  ...['server-restart', 'resume', 'unstored-state', 'jetstream-consumers', 'jetstream-maintenance'].map(
-    (name) => `test/faults/${name}`,
-  ),
+  ...[
+    'server-restart',
+    'resume',
+    'unstored-state',
+    'jetstream-consumers',
+    'jetstream-maintenance',
+    'stan-maintenance',
+  ].map((name) => `test/faults/${name}`),
 ];
 
 const peerTests = [
