@@ -31,7 +31,7 @@ export class AckOnStart {
   hasContact({ message }: TrackedEvent, lastArrivalMs: number, nowMs: number): boolean {
     const validMs = Math.min(Math.max(freshMs, (this.minRoundTripMs ?? 0) * roundTripsPerPing), maxValidMs);
     const isUp = this.silentSinceMs === undefined && this.setup.isConnected?.() !== false;
-    if (isUp && nowMs - Math.max(this.repliedAtMs, lastArrivalMs) <= validMs) return true;
+    if (isUp && (nowMs - lastArrivalMs <= freshMs || nowMs - this.repliedAtMs <= validMs)) return true;
     if (this.pingTimer === undefined) this.ping(message, nowMs);
     return false;
   }
@@ -91,7 +91,7 @@ export class AckOnStart {
 /** An arrival or a reply counts as "just now" for this long. */
 const freshMs = 10;
 
-/** On a slow network it counts for longer, or a fast handler would spend most of its time waiting for pings. */
+/** On a slow network a reply counts for longer, or a fast handler would spend most of its time waiting for pings. */
 const roundTripsPerPing = 5;
 const maxValidMs = 250;
 

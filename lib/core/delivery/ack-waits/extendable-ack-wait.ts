@@ -132,6 +132,9 @@ export class ExtendableAckWait extends AckWaitPolicy {
 
   /** It takes most of an ack wait to notice that a connection is silent, so the next round would be too late. */
   onReconnect(): void {
+    if (acksOnStart(this.setup.options))
+      for (const event of this.table.listHere())
+        event.endAckWait(event.ackDeadlineMs - Math.max(0, lostInRestartMs - this.marginMs / 2));
     void this.extensions.runNow();
   }
 
@@ -266,6 +269,12 @@ const maxIntervalMs = 5_000;
 
 /** How many deferred events wait in the process, as a multiple of `maxInFlight`. Further ones wait on the server. */
 const maxHeldWindows = 16;
+
+/**
+ * The server stores the start of an ack wait in whole seconds, so a restart shortens it. The default margin covers that.
+ * Source: nats-server 2.15.2 server/store.go (encodeConsumerState).
+ */
+const lostInRestartMs = 1_000;
 
 const surplusCheckMs = 1_000;
 

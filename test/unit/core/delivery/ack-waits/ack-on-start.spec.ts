@@ -146,6 +146,13 @@ describe('a waiting event with onDelivery on JetStream', () => {
     expect(started()).toEqual([1]);
   });
 
+  it('does not start in the last second of a short ack wait if the server may have restarted', async () => {
+    const { harness, finishAfter, started } = await createBacklog({ ackWaitMs: 4_000 }, true);
+    harness.pipeline.reconnected();
+    await finishAfter(3_000);
+    expect(started()).toEqual([1]);
+  });
+
   it('does not start after another member has taken over', async () => {
     const { harness, finishAfter, started } = await createBacklog({}, true);
     harness.pipeline.replacedByPeer();
