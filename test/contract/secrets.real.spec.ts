@@ -74,12 +74,14 @@ class Quotes {
 const controllers = [
   Quotes,
   listenerFor('charge', { maxDeliveries: 1, sparesOutages: false, retry: false }, (index) =>
+    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- some failures are plain objects
     Promise.reject(failures[index]),
   ),
   listenerFor('refund', {}, () => Promise.reject(new RetryLaterException(60_000, { error } as never))),
   // A limiter's error becomes a health problem.
   listenerFor('sms', { rateLimit: 'partner' }, () => undefined),
 ];
+// eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- some failures are plain objects
 const rateLimiters = { partner: { consume: () => Promise.reject(failures[0]) } };
 
 const commands = [

@@ -287,7 +287,7 @@ describe('a queue group without a durable, after a possible server restart', () 
     expect([probe.queueGroup, probe.options['StartAtSequence']]).toEqual([undefined, 5]);
     probe.emit('ready');
     await nextTurn();
-    if (stored === undefined) next.clock.advance(300);
+    if (stored === undefined) await next.clock.advance(300);
     else next.nats.receive(probe.inboxSub, stored);
     await eventually(() => expect(probe.closeCount).toBe(1));
     probe.emit('closed');

@@ -11,7 +11,7 @@ import { startFakeApp } from '../../../support/fake-app.js';
 import { eventually } from '../../../support/wait.js';
 
 /** Delivers the payload twice, and resolves once both events are handled. */
-async function handleTwice(handle, { options = {}, server = {}, payload = {} as unknown, subject = 'placed' } = {}) {
+async function handleTwice(handle, { options = {}, server = {}, payload = {}, subject = 'placed' } = {}) {
   const app = await startFakeApp({ controllers: [listenerFor(subject, options, handle)], server });
   let handled = 0;
   app.server.on('handled', () => (handled += 1));

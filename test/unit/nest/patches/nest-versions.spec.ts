@@ -206,7 +206,7 @@ describe('on every version of Nest', () => {
     await app.listen(0, '127.0.0.1');
     for (const path of paths)
       expect((await fetch(`${await app.getUrl()}/${path}`, { method: 'HEAD' })).status).toBe(200);
-    for (const registry of registries) expect(await registry.getMetricsAsArray()).not.toEqual([]);
+    for (const registry of registries) expect(registry.getMetricsAsArray()).not.toEqual([]);
   });
 });
 
