@@ -9,7 +9,7 @@ import { freePort } from '../support/free-port.js';
 import { fresh } from '../support/fresh.js';
 import { MaintainedService } from '../support/maintained-service.js';
 import { Random } from '../support/random.js';
-import { startRealServer } from '../support/real-server.js';
+import { natsServerMinor, startRealServer } from '../support/real-server.js';
 import type { RealServer } from '../support/real-server.js';
 import { getSeeds } from '../support/scope.js';
 import { retryStart } from '../support/start-retries.js';
@@ -118,7 +118,20 @@ async function connectOperator(nodes: readonly RealServer[], random: Random) {
   // Not `/healthz`: on older servers, an idle replica may not count as current after a restart.
   const waitForLeaders = () =>
     retry('leaders', async () => (await readClusters()).every((cluster) => nodes.length === 1 || cluster?.leader));
+  /** Never to one: when scaling up from there, nats-server 2.14.5 can elect an empty replica of the consumer. */
+  const changeReplicas = async () => {
+    replicaCount = replicaCount === 3 ? 2 : 3;
+    await retry('a change of replicas', () => streams.update(name, { num_replicas: replicaCount }));
+    await retry('the new replicas', async () => {
+      for (const cluster of await readClusters()) {
+        expect(cluster).not.toHaveProperty('desired');
+        expect(cluster?.replicas).toHaveLength(replicaCount - 1);
+      }
+    });
+  };
   const restart = async () => {
+    // On nats-server 2.10, a stream that was scaled down may find no quorum after a restart.
+    if (replicaCount < nodes.length && natsServerMinor() < 11) await changeReplicas();
     for (const node of nodes) {
       await (nodes.length === 1 ? stopInLameDuckMode(node) : node.stop());
       await node.start();
@@ -140,17 +153,7 @@ async function connectOperator(nodes: readonly RealServer[], random: Random) {
     updateConsumer: () => retry('a consumer update', () => consumers.update(name, name, { sample_freq: '1' })),
     /** As a provisioning script does at each run. */
     createStreamAgain: () => retry('a repeated create', async () => streams.add((await streams.info(name)).config)),
-    /** Never to one: when scaling up from there, nats-server 2.14.5 can elect an empty replica of the consumer. */
-    async changeReplicas() {
-      replicaCount = replicaCount === 3 ? 2 : 3;
-      await retry('a change of replicas', () => streams.update(name, { num_replicas: replicaCount }));
-      await retry('the new replicas', async () => {
-        for (const cluster of await readClusters()) {
-          expect(cluster).not.toHaveProperty('desired');
-          expect(cluster?.replicas).toHaveLength(replicaCount - 1);
-        }
-      });
-    },
+    changeReplicas,
     async stepDown() {
       for (const subject of [`STREAM.LEADER.STEPDOWN.${name}`, `CONSUMER.LEADER.STEPDOWN.${name}.${name}`])
         await retry(
