@@ -492,7 +492,7 @@ describe('the outbox on Postgres', () => {
         expect(await runQuick(running)).toBeUndefined();
 
         const failures: Error[] = [];
-        pool.on('release', (error) => error && failures.push(error));
+        pool.on('release', (error: Error | undefined) => error && failures.push(error));
         const restarted = await open(createStore({ schema }, pool));
         expect([await runQuick(running), await runQuick(restarted)]).toEqual([undefined, undefined]);
         expect([await readIds(restarted), failures]).toEqual([['1', '2', '3'], []]);

@@ -1,4 +1,4 @@
-/* eslint-disable @typescript-eslint/no-explicit-any, @typescript-eslint/no-unsafe-return, @typescript-eslint/no-unsafe-member-access -- users write these */
+/* eslint-disable @typescript-eslint/no-explicit-any, @typescript-eslint/no-unnecessary-type-assertion -- users write these */
 /* Uses of a contract's decorator that compiled on 0.4.0 or 0.5.0, and must keep compiling. */
 import { z } from 'zod';
 import { applyDecorators } from '@nestjs/common';

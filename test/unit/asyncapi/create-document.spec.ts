@@ -158,15 +158,20 @@ describe('a generated AsyncAPI document', () => {
     expect(await listQueues(StanModule.forRoot({ service, subscription }))).toEqual(['orders', 'old-name']);
   });
 
+  // eslint-disable-next-line @typescript-eslint/no-unnecessary-condition -- older versions lack this export
+  const marksOptional = IS_OPTIONAL !== undefined;
+
   it('warns only if class-validator does not mark @IsOptional() properties', async ({ onTestFinished }) => {
     const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
     onTestFinished(() => emitWarning.mockRestore());
     await describeApp();
-    expect(emitWarning.mock.calls.join().includes('class-validator 0.14.2')).toBe(IS_OPTIONAL === undefined);
+    expect(emitWarning.mock.calls.some(([warning]) => String(warning).includes('class-validator 0.14.2'))).toBe(
+      !marksOptional,
+    );
   });
 
   it('allows null for @IsOptional() properties, and describes nested classes', async ({ skip }) => {
-    skip(IS_OPTIONAL === undefined, 'needs class-validator 0.14.2');
+    skip(!marksOptional, 'needs class-validator 0.14.2');
     const { components } = await describeApp();
     const schema = components.schemas['ticket.created.v2'] as { properties: Record<string, JsonSchema> };
     const document = { components, $ref: '#/components/schemas/ticket.created.v2' };

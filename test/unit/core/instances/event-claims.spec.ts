@@ -32,7 +32,9 @@ async function startBacklog(sequence: number, options: StanSubscriptionOptions =
           if (link.isUp && target === subject) unread.push(() => onMessage(data));
           if (!link.isBusy) read();
         });
-        return (data) => void (link.isUp && publish(subject, data));
+        return (data) => {
+          if (link.isUp) publish(subject, data);
+        };
       },
       on: (listener) => {
         link.restore = () => {

@@ -81,17 +81,23 @@ export class Faults {
       case 'stop':
         return process.replace?.(fault, ms);
       case 'cut':
-        return process.link.cut();
+        process.link.cut();
+        return;
       case 'forget':
-        if (this.isJetStream) return process.link.cut();
+        if (this.isJetStream) {
+          process.link.cut();
+          return;
+        }
         this.rules.blocked(process.replace === undefined ? 0 : silenceMs);
         return void this.broker.faults.forgetClient(process.name);
       case 'silence':
         this.rules.blocked(process.replace === undefined ? 0 : silenceMs);
-        return process.link.silence(undefined);
+        process.link.silence(undefined);
+        return;
       case 'delay':
         this.rules.blocked(process.replace === undefined ? 0 : ms);
-        return process.link.silence(ms);
+        process.link.silence(ms);
+        return;
       case 'brokerRejects':
       case 'brokerRestart':
         this.brokerOutages = this.brokerOutages.then(() => this.interruptBroker(fault === 'brokerRestart', ms));
@@ -124,7 +130,9 @@ export class Faults {
     this.rules.blocked(ms);
     this.rules.disturbed(ms);
     if (restarts) await broker.stop();
-    const resume = restarts ? () => broker.restart() : broker.faults.refuseToStore('no space left on device');
+    const resume: () => unknown = restarts
+      ? () => broker.restart()
+      : broker.faults.refuseToStore('no space left on device');
     await elapse(ms);
     await resume();
   }

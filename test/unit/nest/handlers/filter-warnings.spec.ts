@@ -65,7 +65,7 @@ describe("a handler's error behind an exception filter", () => {
 
   it.each([
     ['returns nothing synchronously', () => undefined],
-    ['rethrows it', (error) => Promise.reject(error)],
+    ['rethrows it', (error: Error) => Promise.reject(error)],
     ['wraps its message', (error) => Promise.reject(new Error(`no order: ${error.message}`))],
     ['masks its message', () => Promise.reject(new Error('sold ***'))],
     ['converts it to an RpcException', () => Promise.reject(new RpcException('no order'))],
