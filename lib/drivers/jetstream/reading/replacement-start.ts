@@ -90,8 +90,11 @@ async function findStartAfterLoss(replacement: Replacement): Promise<number> {
   const next = Math.min(await findHandledTo(replacement), lastSurvivor) + 1;
   const lastSentAtMs = Date.parse(outdated?.consumer.delivered.last_active ?? '');
   const beforeLossMs = position.streamName === undefined ? lastSentAtMs : (position.lastStoredAtMs ?? subscribedAtMs);
-  if (Number.isNaN(beforeLossMs)) return next;
-  return Math.min(next, await search(replacement, ({ storedAtMs }) => storedAtMs >= beforeLossMs - clockSkewMs));
+  // Past the end, nats-server 2.10 reports nothing as pending. A consumer without an ack needs all events since its creation.
+  const unackedSinceMs = outdated?.consumer.ack_floor?.stream_seq === 0 ? Date.parse(outdated.consumer.created) : NaN;
+  const sinceMs = Number.isNaN(beforeLossMs) ? unackedSinceMs : beforeLossMs - clockSkewMs;
+  if (Number.isNaN(sinceMs)) return next;
+  return Math.min(next, await search(replacement, ({ storedAtMs }) => storedAtMs >= sinceMs));
 }
 
 /** The lower of this subscription's position and the outdated consumer's. At least one of them exists. */

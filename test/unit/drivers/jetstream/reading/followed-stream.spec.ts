@@ -29,7 +29,7 @@ const noAck = { ack_floor: { stream_seq: 0 } };
 const noLeader = { cluster: { name: 'east' } };
 
 /** A durable subscription that has bound to a consumer, in a stream of 50 events. */
-async function follow(first = toConsumer(50)) {
+async function follow(first = toConsumer(50), { isBound = true } = {}) {
   const server = {
     stream: toStream(50),
     /** The next responses; the last one repeats. */
@@ -55,7 +55,7 @@ async function follow(first = toConsumer(50)) {
   };
   const followed = new FollowedStream({ subject: 'order', durableName: 'mail' } as never, 'mail', host as never);
   const find = async () => (await Promise.all([followed.find(), settled().then(() => clock.advance(5_000))]))[0];
-  followed.follow(await find(), first as never, { isCreatedHere: false, isReading: false });
+  if (isBound) followed.follow(await find(), first as never, { isCreatedHere: false, isReading: false });
   await settled();
   return { server, followed, find };
 }
@@ -135,6 +135,11 @@ it.each([
   const start = await followed.findStart(await find());
   expect(start).toMatchObject({ warning: { reason: expect.stringContaining(evidence) }, startAt: { sequence } });
   expect(server.deletions).toBe(1);
+});
+
+it('a new process gets the events stored after a truncation if the durable has no ack and counts none as pending', async () => {
+  const { followed, find } = await follow(toConsumer(70, { ...noAck, created: at(46) }), { isBound: false });
+  expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 46 });
 });
 
 it('the replacement starts at the ack floor of an outdated durable that a peer has deleted first', async () => {
