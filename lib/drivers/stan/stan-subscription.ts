@@ -14,6 +14,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import type { StartAt } from '../../core/options/subscription.js';
 import { afterAtMost, nsPerMs } from '../../core/util/clock.js';
 import { retainShape } from '../../core/util/kept-shapes.js';
+import { GroupRecovery } from './group-recovery.js';
 import type { MessageReceiver } from './inbound-messages.js';
 import { createUnknownClientError } from './liveness.js';
 import { LostAckDetector } from './lost-ack-detector.js';
@@ -36,13 +37,22 @@ export class StanSubscription implements DriverSubscription {
   /** The newest event that was received. */
   private lastSequence = 0;
   private lastTimestampNs = 0;
+  /** Only in a queue group without a durable. */
+  private readonly recovery: GroupRecovery | undefined;
 
   constructor(
     readonly request: DriverSubscriptionRequest,
     private readonly onMessage: (message: DriverMessage) => void,
     private readonly options: ResolvedConnectionOptions,
     private readonly onClosed: (subscription: StanSubscription, problem: StanError | undefined) => void,
-  ) {}
+  ) {
+    if (request.queueGroup === undefined || request.durableName !== undefined || !request.manualAck) return;
+    this.recovery = new GroupRecovery(
+      request,
+      (plain, receive) => new StanSubscription(plain, receive, options, () => undefined),
+      onMessage,
+    );
+  }
 
   isClosed(): boolean {
     return this.closing !== undefined;
@@ -88,6 +98,7 @@ export class StanSubscription implements DriverSubscription {
   }
 
   close(): Promise<void> {
+    void this.recovery?.close();
     this.closing ??= this.detach().then((problem) => this.onClosed(this, problem));
     return this.closing;
   }
@@ -121,6 +132,7 @@ export class StanSubscription implements DriverSubscription {
       return;
     }
     if (message.redelivered) message.isResumed = attachment.isResuming();
+    this.recovery?.received(message.sequence, attachment.session.clock.nowMs());
     this.onMessage(message);
     if (!this.request.manualAck) message.ack();
   }
@@ -139,11 +151,13 @@ export class StanSubscription implements DriverSubscription {
     };
     const native = session.subscribe(request, startAt, receiver);
     if (native === undefined) throw new NotConnectedError('subscribe');
-    const attachment = new Attachment(session, native, request);
+    const attachment = new Attachment(session, native, request, this.recovery);
     this.attachment = attachment;
     attachment.confirmed = this.confirmation(attachment);
     await attachment.confirmed;
-    if (request.durableName !== undefined && !this.isClosed()) attachment.isFlushed = await this.flush(session);
+    if (this.isClosed()) return;
+    if (request.durableName !== undefined) attachment.isFlushed = await this.flush(session);
+    else await this.recovery?.start(session);
   }
 
   /**
@@ -172,7 +186,11 @@ export class StanSubscription implements DriverSubscription {
       return startAt === 'first' ? startAt : { agoMs: this.unservedMs(session) };
     }
     const isAnother = await this.isAnotherChannel(session, serverChanged);
-    if (isAnother) this.lastSequence = 0;
+    if (isAnother) {
+      this.lastSequence = 0;
+      this.recovery?.clear();
+    } else if (serverChanged)
+      this.recovery?.markMissing(session.clock.nowMs() - this.unservedMs(session) - request.ackWaitMs);
     return request.resumeAt(isAnother);
   }
 
@@ -292,6 +310,7 @@ class Attachment implements MessageOrigin {
     readonly session: StanSession,
     readonly native: StanSubscriptionObject,
     private readonly request: DriverSubscriptionRequest,
+    private readonly recovery: GroupRecovery | undefined,
   ) {
     this.subject = request.subject;
     this.createdAtMs = session.clock.nowMs();
@@ -323,6 +342,7 @@ class Attachment implements MessageOrigin {
 
   sendAck(sequence: number, isRedelivered = false): boolean {
     this.request.onAck?.(sequence);
+    this.recovery?.forget(sequence);
     if (!this.isLive()) return false;
     if (isRedelivered) this.lostAcks.recordAck(sequence);
     if (!this.isReady && this.native.ackInbox === undefined) {

@@ -295,6 +295,41 @@ describe('a queue group without a durable, after a possible server restart', () 
     expect(harness.serverChanges).toEqual([isAnother]);
   });
 
+  async function rejoin() {
+    const { harness, next, attaching, probe } = await startProbing();
+    next.nats.receive(probe.inboxSub, event(5, 'a'));
+    probe.emit('ready');
+    await nextTurn();
+    probe.emit('closed');
+    await nextTurn();
+    next.client.subscriptions[1]!.emit('ready');
+    await nextTurn();
+    const [, member, reader] = next.client.subscriptions;
+    expect([reader?.queueGroup, reader?.options['StartAtSequence']]).toEqual([undefined, 5]);
+    reader!.emit('ready');
+    await attaching;
+    return { harness, nats: next.nats, member: member!, reader: reader! };
+  }
+
+  it('rereads only its unacked event, in case another member has resumed the group past it', async () => {
+    const { harness, nats, reader } = await rejoin();
+    nats.receive(reader.inboxSub, event(5, 'a'));
+    nats.receive(reader.inboxSub, event(6, 'b'));
+    await nextTurn();
+    expect([harness.payloads, reader.closeCount]).toEqual([['a', 'a'], 0]);
+    expect(harness.messages[1]!.ack()).toBe(true);
+    await eventually(() => expect(reader.closeCount).toBe(1));
+  });
+
+  it.each([
+    ['the group delivers the event', 'member', 5],
+    ['the limits have dropped the event', 'reader', 6],
+  ] as const)('stops rereading when %s', async (_, source, sequence) => {
+    const rejoined = await rejoin();
+    rejoined.nats.receive(rejoined[source].inboxSub, event(sequence, 'a'));
+    await eventually(() => expect(rejoined.reader.closeCount).toBe(1));
+  });
+
   it('keeps its position for the next attempt if the server does not reply', async () => {
     const { harness, attaching, probe } = await startProbing();
     probe.emit('timeout', new Error('timeout'));
