@@ -82,6 +82,20 @@ describe.each([
   });
 });
 
+it('many resumed durables receive events if the server is killed before their flushes have ended', async () => {
+  const server = await startRealServer();
+  const harness = await connect(server);
+  const subjects = Array.from({ length: 20 }, (_, index) => `ticket:${index}`);
+  const subscribeAll = () => Promise.all(subjects.map((subject) => harness.subscribe({ ...durable, subject })));
+  await Promise.all((await subscribeAll()).map(({ subscription }) => subscription.close()));
+  const resumed = await subscribeAll();
+  await server.restart();
+  await harness.happened('transportRestored');
+  const publisher = await connect(server);
+  for (const subject of subjects) publisher.publish('next', subject);
+  await eventually(() => expect(resumed.filter(({ messages }) => messages.length === 0)).toHaveLength(0));
+});
+
 describe('the last slot of max_subs', () => {
   it('goes to a starting instance if it is taken only for a moment', async () => {
     const server = await startRealServer({ args: ['-msu', '1'] });

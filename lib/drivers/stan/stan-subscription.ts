@@ -45,6 +45,7 @@ export class StanSubscription implements DriverSubscription {
     private readonly onMessage: (message: DriverMessage) => void,
     private readonly options: ResolvedConnectionOptions,
     private readonly onClosed: (subscription: StanSubscription, problem: StanError | undefined) => void,
+    private readonly scheduleFlush = (flush: () => Promise<void>): Promise<void> => flush(),
   ) {
     if (request.queueGroup === undefined || request.durableName !== undefined || !request.manualAck) return;
     this.recovery = new GroupRecovery(
@@ -156,7 +157,7 @@ export class StanSubscription implements DriverSubscription {
     attachment.confirmed = this.confirmation(attachment);
     await attachment.confirmed;
     if (this.isClosed()) return;
-    if (request.durableName !== undefined) attachment.isFlushed = await this.flush(session);
+    if (request.durableName !== undefined) await this.flush(attachment);
     else await this.recovery?.start(session);
   }
 
@@ -164,13 +165,20 @@ export class StanSubscription implements DriverSubscription {
    * The server flushes a channel's subscriptions before it confirms a new one, but not for a resumed durable
    * [STAN-DUR-5]. The embedded broker always does, and tests on it must not see an extra subscription.
    */
-  private async flush(session: StanSession): Promise<boolean> {
-    try {
-      if (!session.isAtEmbeddedBroker()) await probeChannel(session, this.request.subject, 'new');
-      return true;
-    } catch {
-      return false;
-    }
+  private flush(attachment: Attachment): Promise<void> {
+    const { session } = attachment;
+    // A flush after a restart proves nothing. An unnoticed restart makes an earlier flush in the queue time out.
+    const deadlineMs = session.clock.nowMs() + this.options.connectTimeoutMs / 2;
+    return this.scheduleFlush(async () => {
+      if (!attachment.isLive()) return;
+      const isInTime = session.clock.nowMs() < deadlineMs;
+      try {
+        if (!session.isAtEmbeddedBroker()) await probeChannel(session, this.request.subject, 'new');
+        attachment.isFlushed = isInTime;
+      } catch {
+        // `detachIfUnflushed()` reopens the durable if the server restarts.
+      }
+    });
   }
 
   /**

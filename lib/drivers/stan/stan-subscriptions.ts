@@ -15,6 +15,7 @@ import { StanSubscription } from './stan-subscription.js';
 export class StanSubscriptions {
   private readonly open = new Set<StanSubscription>();
   private readonly limit = pLimit(subscribeConcurrency);
+  private readonly flushQueue = pLimit(1);
 
   constructor(
     private readonly options: ResolvedConnectionOptions,
@@ -27,10 +28,16 @@ export class StanSubscriptions {
     request: DriverSubscriptionRequest,
     onMessage: (message: DriverMessage) => void,
   ): Promise<DriverSubscription> {
-    const subscription = new StanSubscription(request, onMessage, this.options, (closed, problem) => {
-      this.open.delete(closed);
-      if (problem !== undefined) this.reconnector.emit({ type: 'warning', error: problem });
-    });
+    const subscription = new StanSubscription(
+      request,
+      onMessage,
+      this.options,
+      (closed, problem) => {
+        this.open.delete(closed);
+        if (problem !== undefined) this.reconnector.emit({ type: 'warning', error: problem });
+      },
+      (flush) => this.scheduleFlush(flush),
+    );
     this.open.add(subscription);
     let limitRetries = this.currentSession()?.isAtEmbeddedBroker() === true ? 0 : maxLimitRetries;
     const isFinal = (error: StanError): boolean => {
@@ -80,6 +87,12 @@ export class StanSubscriptions {
     await inParallel([...this.open], subscribeConcurrency, async (subscription) => {
       if (clock.nowMs() - startedAtMs < this.options.connectTimeoutMs) await subscription.closeWithSession();
     });
+  }
+
+  /** The server syncs its store for one flush at a time, so a service with many subscriptions does not wait for them. */
+  private async scheduleFlush(flush: () => Promise<void>): Promise<void> {
+    if (this.open.size < subscribeConcurrency) await flush();
+    else void this.flushQueue(flush);
   }
 
   /** Retries any error until the session ends, since the subscription has worked before. */
