@@ -31,10 +31,9 @@ describe("the manual's statements that remove the event store", () => {
     const owned = `SELECT pg_describe_object(classid, objid, 0) AS name FROM pg_shdepend WHERE refobjid = to_regrole($1)`;
     const listOwned = async () => (await pool.query(owned, [role])).rows.map((row) => row.name);
 
-    const setUp: (pool: pg.Pool) => unknown = setups[name];
-    await setUp(pool);
+    await setups[name](pool);
     expect(await listOwned()).toContain('table nestjs_stan.inbox');
-    await pool.query(statements);
+    await pool.query(statements!);
     expect(await listOwned()).toEqual([`database ${role}`]);
   });
 });
