@@ -1,6 +1,7 @@
 // @module-tag slow
 import { describe, expect, it } from 'vitest';
 import { EventTracer } from '../../../../lib/admin/events/event-tracer.js';
+import { toStored } from '../../../../lib/admin/shared/channel-reader.js';
 import { Deadline } from '../../../../lib/admin/shared/deadline.js';
 import { EventView } from '../../../../lib/admin/shared/event-view.js';
 import { Failures } from '../../../../lib/admin/shared/failures.js';
@@ -16,10 +17,14 @@ interface Setup {
   readonly refresh?: () => Promise<void>;
   readonly isFull?: boolean;
   readonly isStreamDown?: boolean;
+  readonly startedAt?: { readonly timeMs: number };
+  readonly timestampNs?: number;
 }
 
 /** Traces event 1, which the service "orders" has acked. */
-async function trace({ deadLetters = [], refresh = async () => undefined, isFull = false, isStreamDown }: Setup) {
+async function trace(setup: Setup) {
+  const { deadLetters = [], refresh = async () => undefined, isFull = false, isStreamDown } = setup;
+  const { startedAt, timestampNs = storedAt.getTime() * 1e6 } = setup;
   const source = {
     async *channels(onUnavailable: (name: string) => void) {
       if (isStreamDown === true) onUnavailable('the stream "orders-dead"');
@@ -35,7 +40,9 @@ async function trace({ deadLetters = [], refresh = async () => undefined, isFull
     deadLetter: parseDeadLetter(createDeadLetterBytes(fields)),
   }));
   const index = { refresh, isFull, entries, load: (_driver: unknown, wanted: unknown[]) => wanted };
-  const subscriptions = [{ subject, queueGroup: 'orders', clientId: 'orders-0', readers: [], lastSent: 1, unacked: 0 }];
+  const subscriptions = [
+    { subject, queueGroup: 'orders', clientId: 'orders-0', readers: [], lastSent: 1, unacked: 0, startedAt },
+  ];
   const tracer = new EventTracer(
     { session, view: new EventView(undefined, Infinity) } as never,
     { get: () => index } as never,
@@ -46,7 +53,7 @@ async function trace({ deadLetters = [], refresh = async () => undefined, isFull
       deadline: new Deadline(Infinity),
     },
   );
-  const event = { subject, sequence: 1, storedAt, timestampNs: 0, data: Buffer.from('{}'), headerText: '' };
+  const event = toStored({ subject, sequence: 1, timestampNs, data: Buffer.from('{}'), headerText: '' } as never);
   const [found] = await tracer.trace([event]);
   return { state: found.services[0].state, deadLetters: found.deadLetters.length };
 }
@@ -62,6 +69,15 @@ describe('EventTracer', () => {
     ['the index of a queue is full', { isFull: true }],
   ])('reports an event only as acked if %s', async (_, setup) => {
     expect(await trace(setup)).toEqual({ state: 'acked', deadLetters: 0 });
+  });
+
+  it.each([
+    ['at', 'handled', 0],
+    ['10 µs before', 'never-sent', 10_000],
+  ])("reports an event stored %s its consumer's start time as %s", async (_, state, earlierNs) => {
+    // A double of nanoseconds rounds only some whole milliseconds down.
+    for (let timeMs = storedAt.getTime(); timeMs < storedAt.getTime() + 16; timeMs += 1)
+      expect(await trace({ startedAt: { timeMs }, timestampNs: timeMs * 1e6 - earlierNs })).toMatchObject({ state });
   });
 
   it('reports a dead letter that a full index holds', async () => {
