@@ -94,10 +94,16 @@ contract('startup validation', (t) => {
   it('D35 rejects two handlers that would share one subscription, and names both', async () => {
     const subject = fresh('orders');
     const same = { queueGroup: 'orders', durableName: 'orders' };
-    const twice = t.app({ controllers: [listenerFor(subject, same, () => 1), listenerFor(subject, same, () => 2)] });
+    const create = (value) =>
+      Object.defineProperty(
+        listenerFor(subject, same, () => value),
+        'name',
+        { value },
+      );
+    const twice = t.app({ controllers: [create('Billing'), create('Shipping')] });
     await expect(twice).rejects.toMatchObject({
       code: 'STAN_HANDLER_CONFLICT',
-      message: expect.stringMatching(/Listener.*handle.*Listener.*handle/s) as string,
+      message: expect.stringMatching(/Billing.*handle.*Shipping.*handle/s) as string,
     });
   });
 
