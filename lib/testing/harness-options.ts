@@ -70,7 +70,7 @@ export interface StanTestHarnessOptions {
    * the harness's defaults (a free port, a virtual clock). `start()` also accepts `'stan'`, for the default.
    * @defaultValue a STAN broker
    */
-  readonly broker?: 'jetstream' | StanBrokerOptions;
+  readonly broker?: 'jetstream' | StanBrokerOptions | undefined;
   /**
    * `false` switches off every `@StanCron` schedule, also in apps that are added later, so that `advance()` does not stop
    * at their due times. The jobs still handle `emit()`.
