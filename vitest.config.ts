@@ -56,7 +56,7 @@ export default defineConfig(({ mode }) => {
           testTimeout: 120_000,
           hookTimeout: 60_000,
           ...test,
-          setupFiles: ['reflect-metadata', test.setupFiles ?? []].flat(),
+          setupFiles: ['reflect-metadata', 'test/support/restore-env.setup.ts', test.setupFiles ?? []].flat(),
           exclude: [...(test.exclude ?? []), ...slowFiles],
         },
       })),
