@@ -90,8 +90,7 @@ export class FixedAckWait extends AckWaitPolicy {
     // Only the ack has to be in time, however long the run takes.
     if (acksOnStart(options))
       return Math.min(
-        Math.max(this.marginMs, Math.min(minAckMarginMs, options.ackWaitMs / 4)) +
-          (this.directRenewals.has(event.message) ? 0 : lostMs),
+        this.marginMs + (this.directRenewals.has(event.message) ? 0 : lostMs),
         options.ackWaitMs - this.marginMs,
       );
     // Older releases and disconnected members miss a claim, so an ordinary run should not depend on it.
@@ -121,9 +120,6 @@ const lostInHandoverMs = 1_250;
 
 /** The time between a member's leaving and that redelivery. */
 const handoverDelayMs = 100;
-
-/** A tenth of a short ack wait does not cover the time that a busy process needs to read an event and to send its ack. */
-const minAckMarginMs = 1_000;
 
 /** A slow run counts half as much 23 runs later. */
 const decayPerRun = 0.97;
