@@ -59,7 +59,6 @@ const singleReplyAdvice =
   'if JetStream is imported from another account, export $JS.API.> there with response_type: stream';
 /** The status for a pull request with an outdated pin id. */
 const pinMismatch = 423;
-const requestTimeout = 408;
 
 /** Restricts the pull requests of a member with `singleActive`. */
 interface PullPolicy {
@@ -226,7 +225,7 @@ export class PullRequests {
     const unsentCount = Number(headers.get('Nats-Pending-Messages')) || 0;
     this.credit.release(unsentCount);
     if (kind === 'large' && unsentCount >= this.lastBatch) this.pullOne();
-    else if (kind === 'over' || kind === 'large') this.renew(headers.code);
+    else if (kind === 'over' || kind === 'large') this.pull();
     else if (kind === 'lost') this.reportLost();
     else {
       if (kind === 'limit') this.lowerLimits(headers.description);
@@ -257,12 +256,6 @@ export class PullRequests {
     if (this.singleReplyCount > 1) this.reportUnread('each pull request gets only one reply', singleReplyAdvice);
     else if (this.failureCount > 1) this.reportUnread('pull requests get no reply', silenceAdvice);
     this.listener.onLost();
-  }
-
-  /** Each open request has its own heartbeats, so only the last to expire is renewed. A pinned client pulls to keep its pin. */
-  private renew(status: number): void {
-    if (status === requestTimeout && this.policy.group === undefined) this.pullIfIdle();
-    else this.pull();
   }
 
   /** Parses "Exceeded MaxRequestBatch of 50". The consumer was changed after it was opened. */
