@@ -126,7 +126,7 @@ contract(
       const after = await eventually(() => listConsumers(stream), { what: 'the consumers' });
       expect(after).toMatchObject([{ name: before!.name }]);
       // After a restart, nats-server 2.10 reports when it created the consumer's files, which is a little later.
-      expect(Date.parse(after[0]!.created)).toBeLessThanOrEqual(Date.parse(before!.ts!));
+      expect(Date.parse(after[0]!.created)).toBeLessThanOrEqual(Date.parse(before!.ts));
       await app.close();
       expect(await listConsumers(stream)).toEqual([]);
     });
