@@ -150,18 +150,25 @@ export class FollowedStream {
    */
   async find(): Promise<Lookup> {
     for (let isRecheck = false; ; isRecheck = true) {
+      if (isRecheck) await pauseFor(this.host.clock, recheckMs);
       const lookup = await this.lookUp();
-      const { consumer, change } = lookup;
+      if (lookup.consumer === undefined) {
+        if (!isRecheck && this.mayBeRecreated(lookup)) continue;
+        return lookup;
+      }
       const outdated = this.findOutdated(lookup);
-      if (outdated !== undefined) {
-        if (await this.confirmOutdated(outdated, change)) return this.discardConsumer(lookup);
-      } else if (consumer !== undefined) {
+      if (outdated === undefined) {
         this.outdated = undefined;
         // This makes the subscription forget its position in the previous stream.
-        if (change !== undefined && this.request.durableName === undefined) this.request.resumeAt(true);
+        if (lookup.change !== undefined && this.request.durableName === undefined) this.request.resumeAt(true);
         return lookup;
-      } else if (isRecheck || !this.mayBeRecreated(lookup)) return lookup;
-      await pauseFor(this.host.clock, recheckMs);
+      }
+      // The first finding is only recorded, so a consumer is deleted at the second check at the earliest.
+      const previous = this.outdated?.consumer;
+      const confirmed = await this.rereadOutdated(outdated, lookup.change);
+      // If a peer has just deleted the consumer, its replacement still needs the last known position.
+      this.outdated = confirmed ?? this.outdated ?? outdated;
+      if (isSameConsumer(previous, confirmed?.consumer)) return this.discardConsumer(lookup);
     }
   }
 
@@ -233,19 +240,11 @@ export class FollowedStream {
     return evidence === undefined ? undefined : { stream, consumer, evidence };
   }
 
-  /**
-   * Records an outdated consumer, and resolves with whether the previous check found the same one. It reads the consumer
-   * again, because a peer may have replaced it, and because its pending count must include every event of the stream.
-   */
-  private async confirmOutdated(found: OutdatedConsumer, change: StreamChange | undefined): Promise<boolean> {
+  /** A peer may have replaced the consumer since, and its pending count must include every event of the stream. */
+  private async rereadOutdated(found: OutdatedConsumer, change?: StreamChange): Promise<OutdatedConsumer | undefined> {
     const { stream } = found;
-    const previous = this.outdated?.consumer;
     const consumer = await unlessMissing(this.host.api.consumerInfo(stream.config.name, this.consumerName));
-    const latest = isSameConsumer(found.consumer, consumer)
-      ? this.findOutdated({ stream, consumer, change })
-      : undefined;
-    this.outdated = latest ?? this.outdated ?? found;
-    return isSameConsumer(previous, latest?.consumer);
+    return isSameConsumer(found.consumer, consumer) ? this.findOutdated({ stream, consumer, change }) : undefined;
   }
 
   private async discardConsumer({ stream, change, isInterim }: Lookup): Promise<Lookup> {
@@ -270,10 +269,11 @@ export class FollowedStream {
     if (followed === undefined) return this.findAfterDeletion();
     const { stream, consumer } = followed;
     const hasLostSubject = this.state !== 'copy' && !holds(stream.config, this.request.subject);
-    const isDrained = hasLostSubject && consumer !== undefined && !hasEvents(consumer);
+    const hasEventsLeft = consumer !== undefined && hasEvents(consumer);
+    const isDrained = hasLostSubject && consumer !== undefined && !hasEventsLeft;
     if (this.state !== 'copy') this.state = isDrained ? 'drained' : 'origin';
     if (isDrained) this.drainedStreams.set(streamName, { stream, sentTo: consumer.delivered.stream_seq });
-    if (isDrained || (hasLostSubject && consumer === undefined)) return this.findAfterMove(followed);
+    if (hasLostSubject && !hasEventsLeft) return this.findAfterMove(followed);
     this.checkBlockedMove(followed, hasLostSubject);
     return (await this.followMove(followed)) ?? followed;
   }
