@@ -48,7 +48,7 @@ export class StreamPosition {
   private heartbeatMarks: Mark[] = [];
   /** Up to this sequence the server may redeliver handled events as new, because it has lost some of its state. */
   private duplicatesUpTo = 0;
-  /** The position at which a consumer without any deliveries was first followed. */
+  /** Set if the consumer had no deliveries at `follow()`. It is the same object as `last` until an event arrives. */
   private startMark: Mark | undefined;
   private mayReadEvents = true;
 
@@ -135,15 +135,16 @@ export class StreamPosition {
     { isCreatedHere, isReading, isSameStream }: FollowOptions & { readonly isSameStream: boolean },
   ): void {
     const { delivered } = consumer;
-    const continues = isCreatedHere || (isSameStream && this.isContinuation(consumer));
-    // While deliveries continue, they may simply have overtaken the response.
-    const isBehind = delivered.stream_seq < this.last.sequence && (isCreatedHere || !isReading);
-    if (!continues) this.duplicatesUpTo = 0;
-    else if (isBehind) this.duplicatesUpTo = Math.max(this.last.sequence, this.duplicatesUpTo);
+    const continuesPrevious = isCreatedHere || (isSameStream && this.isContinuation(consumer));
+    // The response of a consumer that is being read may be older than its last delivery, so it shows no setback.
+    const isSetBack = delivered.stream_seq < this.last.sequence && (isCreatedHere || !isReading);
+    if (!continuesPrevious) this.duplicatesUpTo = 0;
+    else if (isSetBack) this.duplicatesUpTo = Math.max(this.last.sequence, this.duplicatesUpTo);
 
     // An operator may start a consumer beyond the end, which must not look like a loss at the next check.
     const toMark = (sequence = 0): Mark => ({ sequence: Math.min(sequence, stream.state.last_seq), timestampNs: 0 });
-    if (isSameStream && continues) {
+    if (isSameStream && continuesPrevious) {
+      // The new consumer resends the events after `handledTo`, so their ack wait starts over.
       if (isCreatedHere) this.heartbeatMarks = [this.handledTo];
       // Other members of the group may have handled more.
       const acked = toMark(consumer.ack_floor?.stream_seq);
@@ -211,16 +212,14 @@ export class StreamPosition {
   /** Whether a consumer is the previous one, or was created by another member of the group to continue it. */
   private isContinuation(consumer: ConsumerInfo): boolean {
     const { config, delivered } = consumer;
-    const predecessor = config.metadata?.[consumerMetadata.after];
-    if (!isSameConsumer(this.consumer, consumer))
-      return predecessor !== undefined && isSameTime(predecessor, this.consumer?.created ?? '');
-    const wasReset = delivered.consumer_seq === 0 && this.last !== this.startMark;
+    if (!isSameConsumer(this.consumer, consumer)) {
+      const predecessorCreatedMs = Date.parse(config.metadata?.[consumerMetadata.after] ?? '');
+      // nats-server 2.10 reports a slightly different creation time after a restart.
+      return Math.abs(predecessorCreatedMs - Date.parse(this.consumer?.created ?? '')) <= 1;
+    }
+    const hadDeliveries = this.last !== this.startMark;
+    const wasReset = hadDeliveries && delivered.consumer_seq === 0;
     // A killed server loses only its most recent deliveries.
     return !wasReset && delivered.stream_seq >= this.handledTo.sequence;
   }
-}
-
-/** nats-server 2.10 reports a slightly different creation time after a restart. */
-function isSameTime(one: string, other: string): boolean {
-  return Math.abs(Date.parse(one) - Date.parse(other)) <= 1;
 }
