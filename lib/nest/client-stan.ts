@@ -344,8 +344,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
-      serializeResponse: (response): unknown => this.serializeResponse(response),
-      serializeError: (err): unknown => this.serializeError(err),
+      serializeResponse: this.bindReplyHook('serializeResponse'),
+      serializeError: this.bindReplyHook('serializeError'),
       listeners: this.requestListeners,
       attributes: { clientId: connection.clientId, ...getServerAddress(connection.servers) },
       contracts: mergeRequestContracts(requests),
@@ -360,6 +360,19 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
         return this.clientConnector.open().openRequests(encoder);
       },
     };
+  }
+
+  /** A subclass with its own `send()` or `sendAsync()` may call the hook there, which would convert a reply twice. */
+  private bindReplyHook(hook: 'serializeResponse' | 'serializeError'): (value: unknown) => unknown {
+    const { prototype } = ClientStan;
+    const ownMethod = (['send', 'sendAsync'] as const).find((name) => this[name] !== prototype[name]);
+    if (ownMethod === undefined) return (value): unknown => this[hook](value);
+    if (this[hook] !== prototype[hook])
+      this.logger.warn(
+        `${this.constructor.name} overrides ${ownMethod}(), so ClientStan does not call its ${hook}(); ` +
+          `convert replies in ${ownMethod}(), with a method of another name`,
+      );
+    return identity;
   }
 
   private getDispatchMetadata(pattern: unknown, data: unknown): unknown {

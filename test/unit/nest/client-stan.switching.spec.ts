@@ -34,3 +34,16 @@ it.each(['dispatchEvent', 'publish'])('warns if a subclass overrides %s(), which
     expect.stringContaining(`Gateway overrides ${name}()`),
   );
 });
+
+it.each([
+  ['send', 'serializeResponse'],
+  ['sendAsync', 'serializeError'],
+])('warns if a subclass overrides %s() and %s(), which it then has to call', (method, hook) => {
+  class Gateway extends ClientStan {}
+  Object.assign(Gateway.prototype, { [method]: vi.fn() });
+  expect(createClient(Gateway).warn).not.toHaveBeenCalled();
+  Object.assign(Gateway.prototype, { [hook]: vi.fn() });
+  expect(createClient(Gateway).warn).toHaveBeenCalledExactlyOnceWith(
+    expect.stringContaining(`ClientStan does not call its ${hook}()`),
+  );
+});

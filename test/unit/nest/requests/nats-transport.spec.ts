@@ -20,9 +20,10 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { concat, EMPTY, from, interval, map, of, take, throwError } from 'rxjs';
+import { catchError, concat, EMPTY, from, interval, lastValueFrom, map, of, take, throwError } from 'rxjs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { nestMajor } from '../../../support/nest-version.js';
 import { createResponder, internalError } from '../../../support/requests.js';
 import type { Respond } from '../../../support/requests.js';
@@ -307,4 +308,29 @@ describe(`compared with the NATS transport of Nest ${nestMajor}`, () => {
     const [table] = /(?:^\|.*\n)+/m.exec(page.split('### Requests that differ')[1])!;
     for (const { differs } of rows) if (differs) expect(table).toContain(`\`${differs.row}\``);
   });
+});
+
+it('converts a reply once if a subclass calls the hooks in its own send()', async () => {
+  const broker = await StanBroker.start({ port: 0, jetstream: true });
+  cleanUpAfterTest(() => broker.close());
+  const options = { servers: broker.url, clientId: 'seats', driver: jetstream() };
+  const respond = (isSoldOut: boolean) => (isSoldOut ? throwError(() => new RpcException({ code: 404 })) : 1);
+  const app = await NestFactory.createMicroservice(moduleOf({ controllers: [createResponder('seat', respond)] }), {
+    strategy: new ServerStan({ ...options, answerRequests: true }),
+    logger: false,
+  });
+  cleanUpAfterTest(() => app.close());
+  await app.listen();
+  class Gateway extends withHooks(ClientStan) {
+    send(pattern: string, data: unknown) {
+      return super.send(pattern, data).pipe(
+        map((response) => this.serializeResponse(response)),
+        catchError((err) => of(this.serializeError(err))),
+      );
+    }
+  }
+  const client = new Gateway(options);
+  cleanUpAfterTest(() => client.close());
+  const replies = await Promise.all([false, true].map((data) => lastValueFrom(client.send('seat', data))));
+  expect(replies).toEqual([{ response: 1 }, { err: { code: 404 } }]);
 });
