@@ -1,6 +1,6 @@
 import type { INestApplicationContext } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { inspect, isDeepStrictEqual } from 'node:util';
+import { isDeepStrictEqual } from 'node:util';
 import type { ContractRules } from '../core/payload/contract-rules.js';
 import { mergeRequestContracts } from '../core/payload/request-rules.js';
 import type { RequestRules } from '../core/payload/request-rules.js';
@@ -13,9 +13,8 @@ import type { NestPatterns } from '../nest/metadata/handler-metadata.js';
 import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
 import { namedServiceToken } from '../nest/module/named-service.js';
 import type { NamedService } from '../nest/module/named-service.js';
-import { isNest10 } from '../nest/patches/nest-versions.js';
+import { mergeKeyToken } from '../nest/patches/nest-versions.js';
 import { getDefaultQueue } from '../nest/requests/request-handlers.js';
-import { clientOptionsToken } from '../nest/stan.module.js';
 
 export interface HandlerInfo {
   readonly subject: string;
@@ -73,24 +72,18 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
   return { handlers, clients, requests, unreadClients };
 }
 
-/**
- * On Nest 10 a repeated registration is listed once. `StanModule` keeps Nest from merging its modules, so they are compared
- * here: by contracts, service name, factory and options. `inspect()` treats two calls of `jetstream()` as equal.
- */
+/** On Nest 10 a repeated registration is listed once, unless its contracts or its service name differ. */
 function omitRepeatedRegistrations(modules: readonly NestModule[]): readonly NestModule[] {
-  if (!isNest10()) return modules;
-  const seen: unknown[] = [];
-  return modules.filter(({ providers }) => {
-    if (!providers.has(clientContractToken)) return true;
-    const options = providers.get(clientOptionsToken);
-    const key = [
+  const seen: { readonly mergeKey: NestModule; readonly details: unknown }[] = [];
+  return modules.filter(({ providers, imports }) => {
+    const mergeKey = [...imports].find((imported) => imported.providers.has(mergeKeyToken));
+    if (mergeKey === undefined) return true;
+    const details = [
       providers.get(clientContractToken)?.instance,
       (providers.get(namedServiceToken)?.instance as NamedService | undefined)?.service,
-      options?.metatype?.toString(),
-      inspect(options?.instance),
     ];
-    const isRepeated = seen.some((other) => isDeepStrictEqual(other, key));
-    seen.push(key);
+    const isRepeated = seen.some((other) => other.mergeKey === mergeKey && isDeepStrictEqual(other.details, details));
+    seen.push({ mergeKey, details });
     return !isRepeated;
   });
 }

@@ -1,5 +1,6 @@
 import { driverChoice } from '../core/driver/driver.js';
 import { InvalidOptionError } from '../core/errors/options.js';
+import { optionSources } from '../core/options/connection.js';
 import type { StanDriverChoice } from '../core/options/connection.js';
 import { getDefaults, optionName, readOptionGroup } from '../core/options/read-options.js';
 import type { OptionLocation } from '../core/options/read-options.js';
@@ -44,7 +45,12 @@ export function jetstream(options: JetStreamOptions = {}): StanDriverChoice {
       ...location,
       conflict: "cannot be 'update' with streams: 'require', which never changes a stream; remove one of them",
     });
-  return driverChoice(jetStreamBroker, (connection, clock) => new JetStreamDriver(connection, resolved, { clock }));
+  const choice = driverChoice(
+    jetStreamBroker,
+    (connection, clock) => new JetStreamDriver(connection, resolved, { clock }),
+  );
+  optionSources.set(choice, resolved);
+  return choice;
 }
 
 function readDeclared(declare: readonly unknown[], location: OptionLocation): DeclaredStream[] {

@@ -307,9 +307,14 @@ export function uniqueClientId(prefix: string): () => string {
     const expected = `${clientIdExpected} and at most ${maxPrefixLength}`;
     throw new InvalidOptionError('prefix', expected, prefix, { owner: 'uniqueClientId()' });
   }
-  return () =>
+  const createId = (): string =>
     [prefix, hostPart(), randomBytes(randomByteCount).toString('hex')].filter((part) => part !== '').join('-');
+  optionSources.set(createId, { prefix });
+  return createId;
 }
+
+/** The arguments behind each result of `uniqueClientId()` and `jetstream()`, since closures cannot be compared. */
+export const optionSources = new WeakMap<object, object>();
 
 function hostPart(): string {
   return hostname()

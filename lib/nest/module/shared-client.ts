@@ -2,19 +2,21 @@ import type { InjectionToken } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
 
+import { optionSources } from '../../core/options/connection.js';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
 
 /**
  * An app on Nest 10 may repeat a registration, and expects one client. So this returns the client of an earlier
- * registration with the same name if their options are equal, or if STAN would reject a second session with that id.
+ * registration with the same name if Nest takes both for one and their options are equal, or if STAN would reject a
+ * second session with that id.
  */
 export function shareClient(app: ModulesContainer, registration: Registration): ClientStan {
-  const { token, options, client } = registration;
+  const { token, mergeKey, options, client } = registration;
   const all = registrationsByApp.get(app) ?? [];
   const earlier = all.filter((other) => other.token === token);
-  const equal = earlier.find((other) => isDeepStrictEqual(other.options, options));
+  const equal = earlier.find((other) => other.mergeKey === mergeKey && areEqual(other.options, options));
   const shared = equal ?? earlier.find((other) => isSameStanSession(other.client, client));
   if (shared === undefined) registrationsByApp.set(app, [...all, registration]);
   else if (equal === undefined)
@@ -27,12 +29,21 @@ export function shareClient(app: ModulesContainer, registration: Registration): 
 
 interface Registration {
   readonly token: InjectionToken;
+  readonly mergeKey: object | undefined;
   readonly options: StanClientOptions;
   /** Not connected yet. */
   readonly client: ClientStan;
 }
 
 const registrationsByApp = new WeakMap<ModulesContainer, readonly Registration[]>();
+
+function areEqual(first: StanClientOptions, second: StanClientOptions): boolean {
+  const toComparable = ({ clientId, driver, ...rest }: StanClientOptions): unknown[] => [
+    rest,
+    ...[clientId, driver].map((value) => optionSources.get(value as object) ?? value),
+  ];
+  return isDeepStrictEqual(toComparable(first), toComparable(second));
+}
 
 function isSameStanSession(first: ClientStan, second: ClientStan): boolean {
   const [one, other] = [first.clientConnector.options.connection, second.clientConnector.options.connection];

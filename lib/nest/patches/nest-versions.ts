@@ -110,10 +110,21 @@ export function keepDistinct(module: DynamicModule): DynamicModule {
 /**
  * Like `keepDistinct()`, but Nest still merges the app's own dynamic modules that import this one, whose controllers and
  * providers would otherwise exist twice. Nest serializes a copy of a module, so it calls `toJSON()` only for an import.
+ * The module imports a `MergeKeyModule`, which Nest merges in its place.
  */
 export function keepOnlyItselfDistinct(module: DynamicModule): DynamicModule {
-  return isNest10() ? Object.defineProperty(keepDistinct({ ...module }), 'toJSON', { value: () => module }) : module;
+  if (!isNest10()) return module;
+  const providers = [{ provide: mergeKeyToken, useFactory: () => ({}) }];
+  const mergeKey = { module: MergeKeyModule, providers, exports: [mergeKeyToken], registration: module };
+  const distinct = keepDistinct({ ...module, imports: [...(module.imports ?? []), mergeKey] });
+  return Object.defineProperty(distinct, 'toJSON', { value: () => module });
 }
+
+/** Provides the same object to all registrations that Nest 10 takes for one. */
+export const mergeKeyToken = Symbol.for('nestjs-stan.mergeKey');
+
+// eslint-disable-next-line @typescript-eslint/no-extraneous-class -- Nest identifies a module by its class
+class MergeKeyModule {}
 
 /**
  * Providers that make Nest 10 call the hooks of their module last. It shuts a module down before those that import it,

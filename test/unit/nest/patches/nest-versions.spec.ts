@@ -2,7 +2,7 @@
 import { Controller, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { HttpAdapterHost, NestFactory } from '@nestjs/core';
-import { ClientStan, defineEvents, StanEventPattern, StanModule, startService } from 'nestjs-stan';
+import { ClientStan, defineEvents, StanEventPattern, StanModule, startService, uniqueClientId } from 'nestjs-stan';
 import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
 import { jetstream } from 'nestjs-stan/jetstream';
@@ -104,13 +104,37 @@ describe('two registrations', () => {
     expect([new Set(clients).size, warnings.length]).toEqual(nestMajor < 11 ? [1, warningCount] : [2, 0]);
   });
 
+  it.each([
+    ['jetstream()', () => ({ clientId: 'orders', driver: jetstream({ stream: { replicas: 3 } }) })],
+    ['uniqueClientId()', () => ({ ...fixed, clientId: uniqueClientId('orders') })],
+  ])('share a client only on Nest 10 if they repeat a call of %s', async (_, createOptions) => {
+    const { clients } = await injectClients([registerAsync(createOptions()), registerAsync(createOptions())]);
+    expect(new Set(clients).size).toBe(nestMajor < 11 ? 1 : 2);
+  });
+
+  it('keep their own clients if uniqueClientId() has two prefixes', async () => {
+    const { clients } = await injectClients(
+      ['east', 'west'].map((prefix) => registerAsync({ ...fixed, clientId: uniqueClientId(prefix) })),
+    );
+    expect(new Set(clients).size).toBe(2);
+  });
+
+  it('keep their own clients if the options are equal but the registrations are written differently', async () => {
+    const options = { ...fixed, clientId: uniqueClientId('orders') };
+    const { clients } = await injectClients([StanModule.register(options), registerAsync(options)]);
+    expect(new Set(clients).size).toBe(2);
+  });
+
   const contract = defineEvents({ placed: z.number() });
+  const registerInjected = (token: string) =>
+    StanModule.registerAsync({ contract, inject: [{ token, optional: true }], useFactory: () => fixed });
 
   it.each([
     ['repeat register()', () => StanModule.register({ ...fixed, contract, driver: jetstream() }), 1],
     ['repeat registerAsync()', () => StanModule.registerAsync({ contract, useFactory: () => fixed }), 1],
     ['repeat forRootAsync()', () => StanModule.forRootAsync({ contract, useFactory: () => ({ service: 'a' }) }), 1],
     ['have two client ids', (clientId) => StanModule.register({ ...fixed, contract, clientId }), 2],
+    ['inject different providers', registerInjected, 2],
   ])('have one AsyncAPI operation per distinct registration on Nest 10 if they %s', async (_, register, count) => {
     for (const preview of [true, false]) {
       const module = moduleOf({ imports: ['east', 'west'].map(register) });
