@@ -420,13 +420,14 @@ export class Subscriptions {
     // Not awaited, so that an unresponsive server does not delay the lifecycle hooks.
     for (const subscription of subscriptions) void subscription.closeWhenAcked(limit);
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
+    // The wait for acks does not count, or an app that acks in a shutdown hook would have less time to publish there.
+    this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     // A test harness closes at once, also with events that a test has left unacked.
     if (!hasTimedOut && this.context.clock.realTime === undefined) {
       const leftMs = Math.max(0, startedAtMs + drainTimeoutMs - systemClock.nowMs());
       const acked = Promise.all([...subscriptions].map(({ pipeline }) => pipeline.table.whenAcked()));
       await isDoneWithin(Math.min(manualAckGraceMs, leftMs), acked);
     }
-    this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
     if (!hasTimedOut) return;
     const timeout = new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount());
     events.log.warn(timeout.message);

@@ -1,6 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 
 import type { StanContext } from '../../../lib/index.js';
+import { getRemainingDrainMs } from '../../../lib/nest/shutdown/drain-budget.js';
 import { settled } from '../../support/fake-clock.js';
 import { startService, useFakeTimeAndLog } from '../../support/fake-service.js';
 
@@ -37,6 +38,12 @@ describe('a drain with an outstanding manual ack', () => {
     const { isClosedAfter } = await startDrain(drainTimeoutMs);
     expect([await isClosedAfter(graceMs - 1), await isClosedAfter(1)]).toEqual([false, true]);
     expect(lines).not.toContainEqual(expect.stringContaining('not drained'));
+  });
+
+  it('leaves the client its time to drain if the ack is not sent', async () => {
+    const { isClosedAfter } = await startDrain(1_000);
+    expect(await isClosedAfter(1_000)).toBe(true);
+    expect(getRemainingDrainMs(1_000)).toBe(1_000);
   });
 });
 
