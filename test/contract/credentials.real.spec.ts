@@ -20,7 +20,7 @@ function createFolder(files: Readonly<Record<string, string>>): string {
 }
 
 async function startWithOperator(kind: ServerKind) {
-  const { config, creds } = makeOperatorMode();
+  const { config, creds } = makeOperatorMode(kind);
   const folder = createFolder({ 'server.creds': creds, 'shop.creds': creds });
   const streaming = kind === 'stan' ? `streaming { credentials: "${join(folder, 'server.creds')}" }` : '';
   writeFileSync(join(folder, 'nats.conf'), `${config}\n${streaming}`);
@@ -86,10 +86,10 @@ describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s
     const user = nkeys.createUser();
     const stan = '{ user: stan, password: stan }';
     const folder = createFolder({
-      'nats.conf': `authorization { users: [{ nkey: ${user.getPublicKey()} }, ${stan}] }
-        ${kind === 'stan' ? 'streaming { username: stan, password: stan }' : ''}`,
+      'nats.conf': `authorization { users: [{ nkey: ${user.getPublicKey()} }, ${stan}] }`,
     });
-    const server = await startRealServer({ kind, args: ['-c', join(folder, 'nats.conf')] });
+    const login = kind === 'stan' ? ['--user', 'stan', '--pass', 'stan'] : [];
+    const server = await startRealServer({ kind, args: ['-c', join(folder, 'nats.conf'), ...login] });
     const calls = { failing: 0, isFailing: false };
     const nonceSigner = (nonce: Buffer) => {
       if (!calls.isFailing) return Buffer.from(user.sign(nonce));

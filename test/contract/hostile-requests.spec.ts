@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { stanServerMinor } from '../support/real-server.js';
 import type { PeerBroker } from '../unit/broker/support/stan-peer.js';
 import { StanPeer } from '../unit/broker/support/stan-peer.js';
 
@@ -22,6 +23,8 @@ contract(
       },
     });
 
+    const isOldServer = () => t.name === 'real' && stanServerMinor() <= 17;
+
     /** Connects a client with this heartbeat inbox. Resolves with the error text, which is empty on success. */
     const connectWith = async (heartbeatInbox: string, clientId = fresh('odd')): Promise<unknown> => {
       const peer = new StanPeer(clientId, wire());
@@ -29,7 +32,8 @@ contract(
     };
 
     describe("with a heartbeat inbox that is one of the server's own subjects", () => {
-      it('creates a client that never times out, if the subject replies', async () => {
+      it('creates a client that never times out, if the subject replies', async ({ skip }) => {
+        skip(isOldServer(), 'STAN 0.17 does not reply on all of these subjects');
         const { clusterId } = t.broker;
         const subjects = [`_STAN.discover.${clusterId}`, `_STAN.pub.${clusterId}.x`, `_STAN.sub.${clusterId}`];
         const clientIds = subjects.map(() => fresh('odd'));
@@ -59,7 +63,8 @@ contract(
       );
     });
 
-    it('with a client id of 2 100 characters does not affect other clients', async () => {
+    it('with a client id of 2 100 characters does not affect other clients', async ({ skip }) => {
+      skip(isOldServer(), 'STAN 0.17 itself stops acking publishes after such a client id');
       const other = await StanPeer.connected(fresh('other'), wire());
       const long = new StanPeer('x'.repeat(2_100), wire());
       expect((await long.connect()).get('error')).toBe('');

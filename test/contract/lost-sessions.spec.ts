@@ -12,7 +12,8 @@ import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually } from '../support/wait.js';
 
 const quick = {
-  connectTimeoutMs: 500,
+  // STAN 0.17 waits 500 ms for the previous session of a client id before it replies.
+  connectTimeoutMs: 1_000,
   pingIntervalMs: 1_000,
   maxPingsOut: 2,
   reconnect: { initialDelayMs: 20, maxDelayMs: 100 },

@@ -2,11 +2,13 @@ import { describe, expect, it } from 'vitest';
 import { StanMonitoring } from '../../lib/stan-monitoring/index.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { stanServerMinor } from '../support/real-server.js';
 
 contract(
   'monitoring client',
   (t) => {
     const monitoring = () => new StanMonitoring({ url: t.broker.monitoringUrl });
+    const hasCounts = () => t.name !== 'real' || stanServerMinor() > 17;
 
     describe('server and store', () => {
       it('are returned with the cluster id, the version and the limits', async () => {
@@ -32,7 +34,8 @@ contract(
           const found = await monitoring().channelz(subject, { subscriptions: true });
           return found?.subscriptions?.[0]?.pending_count === 1 && found;
         });
-        expect(channel).toMatchObject({ name: subject, msgs: 1, first_seq: 1, last_seq: 1, subs_count: 1 });
+        expect(channel).toMatchObject({ name: subject, msgs: 1, first_seq: 1, last_seq: 1 });
+        expect(channel.subs_count).toBe(hasCounts() ? 1 : undefined);
         expect(channel.subscriptions).toMatchObject([
           { client_id: client.clientId, queue_name: 'd:g', is_durable: true, is_offline: false, last_sent: 1 },
         ]);
@@ -50,7 +53,8 @@ contract(
     describe('a client', () => {
       it('is listed and returned by its id, and an unknown id returns undefined', async () => {
         const client = await t.rawClient();
-        expect(await monitoring().clientz(client.clientId)).toMatchObject({ id: client.clientId, subs_count: 0 });
+        const found = await monitoring().clientz(client.clientId);
+        expect([found?.id, found?.subs_count]).toEqual([client.clientId, hasCounts() ? 0 : undefined]);
         expect((await monitoring().clientsz()).clients.map(({ id }) => id)).toContain(client.clientId);
         const ids: string[] = [];
         for await (const { id } of monitoring().clients()) ids.push(id);

@@ -1,5 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { contract } from '../support/contract.js';
+import { stanServerMinor } from '../support/real-server.js';
 
 const words = (text: string): string[] => text.trim().split(/\s+/);
 
@@ -31,6 +32,10 @@ contract(
   (t) => {
     const get = (path: string) => fetch(`${t.broker.monitoringUrl}${path}`);
     const json = async (path: string) => (await (await get(path)).json()) as Record<string, unknown>;
+
+    beforeEach(({ skip }) => {
+      skip(t.name === 'real' && stanServerMinor() < 25, 'the embedded broker has the pages of STAN 0.25');
+    });
 
     describe('the endpoint', () => {
       it.each(Object.entries(fields))('%s has the fields of the real server', async (path, expected) => {

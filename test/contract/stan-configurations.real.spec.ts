@@ -21,10 +21,9 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
       `authorization { users: [
         { user: admin, password: admin }
         { user: shop, password: shop, permissions: ${permissions} }
-      ] }
-      streaming { username: admin, password: admin }`,
+      ] }`,
     );
-    return startRealServer({ args: ['-c', join(folder, 'stan.conf')] });
+    return startRealServer({ args: ['-c', join(folder, 'stan.conf'), '--user', 'admin', '--pass', 'admin'] });
   };
 
   it('rejects a service that may not subscribe, and the error names the missing permission', async () => {
@@ -58,14 +57,15 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
   });
 
   it('delivers the events of a channel that was deleted and recreated while the service was down', async () => {
-    const server = await startRealServer({ args: ['-mi', '1s', '-hbi', '1s', '-hbt', '1s', '-hbf', '1'] });
+    // The service has to return before the channel is deleted a second time.
+    const server = await startRealServer({ args: ['-mi', '3s', '-hbi', '1s', '-hbt', '1s', '-hbf', '1'] });
     const { clusterId } = server;
     const network = await startTcpProxy(() => server.port);
     const kinds = { plain: {}, group: { queueGroup: 'g' }, durable: { durableName: 'd' } };
     const seen: Record<string, unknown[]> = { plain: [], group: [], durable: [] };
     await startStanApp({
       broker: { url: network.url, clusterId },
-      server: { pingIntervalMs: 1_000, maxPingsOut: 2 },
+      server: { pingIntervalMs: 1_000, maxPingsOut: 2, reconnect: { initialDelayMs: 50, maxDelayMs: 200 } },
       controllers: Object.entries(kinds).map(([kind, options]) =>
         listenerFor('prices', options, (price) => void seen[kind]!.push(price)),
       ),

@@ -9,7 +9,8 @@ import { eventually, latch, quietFor } from '../support/wait.js';
 import { watchConnection } from './watch.js';
 
 const quick = {
-  connectTimeoutMs: 500,
+  // STAN 0.17 waits 500 ms for the previous session of a client id before it replies.
+  connectTimeoutMs: 1_000,
   pingIntervalMs: 1_000,
   maxPingsOut: 2,
   reconnect: { initialDelayMs: 50, maxDelayMs: 500 },

@@ -1,4 +1,7 @@
 import { nkeys } from '@nats-io/transport-node';
+import { TestRunner } from 'vitest';
+import { stanServerMinor } from './real-server.js';
+import type { ServerKind } from './real-server.js';
 
 /** A server configuration for operator mode, and a user that it accepts. */
 export interface OperatorMode {
@@ -11,7 +14,9 @@ export interface OperatorMode {
 type KeyPair = ReturnType<typeof nkeys.createUser>;
 
 /** Creates an operator with a JetStream account, a system account and one user, as `nsc` would. */
-export function makeOperatorMode(): OperatorMode {
+export function makeOperatorMode(kind?: ServerKind): OperatorMode {
+  if (kind === 'stan' && stanServerMinor() <= 17)
+    TestRunner.getCurrentTest()?.context.skip('STAN 0.17 reads only JWTs of version 1');
   const [operator, system, account, user] = [
     nkeys.createOperator(),
     nkeys.createAccount(),

@@ -49,22 +49,29 @@ const binaries = {
   jetstream: { name: 'nats-server', version: '2.15.2', readyWhen: 'Server is ready' },
 } as const;
 
+/** The minor version of nats-streaming-server: 17 for 0.17.0. */
+export function stanServerMinor(): number {
+  return readVersion('stan').minor;
+}
+
 /** The minor version of nats-server: 11 for 2.11.3. */
 export function natsServerMinor(): number {
-  return Number(natsServerVersion().split('.')[1] ?? 0);
+  return readVersion('jetstream').minor;
 }
 
 /** How the nats-server of this run delivers delayed events. */
 export function natsServerDelaySupport(): 'none' | 'plain' | 'broken' | 'durable' {
-  const [, minor = 0, patch = 0] = natsServerVersion().split('.').map(Number);
+  const { minor, patch } = readVersion('jetstream');
   if (minor === 12) return patch < 8 ? 'plain' : 'broken';
   return minor < 12 ? 'none' : 'durable';
 }
 
-function natsServerVersion(): string {
-  const server = findRealServer('jetstream');
+/** Both numbers are 0 if the server is not installed. */
+function readVersion(kind: ServerKind): { minor: number; patch: number } {
+  const server = findRealServer(kind);
   const output = server && execFileSync(server, ['--version'], { encoding: 'utf8' });
-  return /v(2\.\d+\.\d+)/.exec(output ?? '')?.[1] ?? '';
+  const [, minor = 0, patch = 0] = /\d+\.(\d+)\.(\d+)/.exec(output ?? '')?.map(Number) ?? [];
+  return { minor, patch };
 }
 
 /** The server's binary from `.cache/bin` or the PATH, if any. `TEST_NATS_SERVER` selects another nats-server. */

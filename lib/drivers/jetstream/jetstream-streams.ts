@@ -396,7 +396,7 @@ export class JetStreamStreams {
       const { config: updated } = await this.api.updateStream({ ...config, allow_msg_ttl: true });
       if (updated.allow_msg_ttl === true) return;
     } catch (error) {
-      // nats-server 2.11 accepts the setting only for new streams.
+      // Early releases of nats-server 2.11 accept the setting only for new streams.
       if (!(error instanceof JetStreamApiError) || error.errorCode !== invalidConfig) throw error;
       const advice = 'upgrade the server to 2.12 or later, or recreate the stream with allow_msg_ttl';
       throw configurationError(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);

@@ -38,7 +38,7 @@ const accesses: Record<string, (kind: ServerKind) => Access> = {
   }),
   '--token': () => ({ server: ['--auth', 'secret'], flags: { token: 'secret' } }),
   '--creds': (kind) => {
-    const { config, creds } = makeOperatorMode();
+    const { config, creds } = makeOperatorMode(kind);
     const file = createFile('ann.creds', creds);
     const streaming = kind === 'stan' ? `streaming { credentials: "${file}" }` : '';
     return { server: ['-c', createFile('nats.conf', `${config}\n${streaming}`)], flags: { creds: file } };

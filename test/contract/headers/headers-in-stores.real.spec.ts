@@ -10,7 +10,7 @@ import { freePort } from '../../support/free-port.js';
 import { fresh } from '../../support/fresh.js';
 import { ServerDatabase } from '../../support/postgres/server-database.js';
 import type { RealServer } from '../../support/real-server.js';
-import { startRealServer } from '../../support/real-server.js';
+import { stanServerMinor, startRealServer } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
 
@@ -83,7 +83,8 @@ async function startCluster(): Promise<Cluster> {
         readyWhen: 'Message store is RAFT_',
         args: [
           ...['--clustered', '--cluster_node_id', node, '--cluster_peers', nodes.filter((it) => it !== node).join(',')],
-          ...['--cluster_log_path', join(folder, node), '--cluster', routes[index]!, '--cluster_name', clusterId],
+          ...['--cluster_log_path', join(folder, node), '--cluster', routes[index]!],
+          ...(stanServerMinor() > 17 ? ['--cluster_name', clusterId] : []),
           ...['--routes', routes.filter((_, other) => other !== index).join(',')],
         ],
       }),

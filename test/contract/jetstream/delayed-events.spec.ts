@@ -262,11 +262,12 @@ contract(
       const { streams } = await operator();
       expect((await streams.info(subject)).state.messages).toBe(2);
       await eventually(async () => (await streams.info(subject)).state.messages === 1);
-      // nats-server 2.11 cannot enable TTLs on an existing stream.
-      const old = fresh('order');
-      await client.emitAsync(old, 1);
+      // Early releases of 2.11 cannot enable TTLs on an existing stream.
+      const [old, trial] = [fresh('order'), fresh('order')];
+      for (const name of [old, trial]) await client.emitAsync(name, 1);
+      const [update] = await Promise.allSettled([streams.update(trial, { allow_msg_ttl: true })]);
       const emitted = client.emitAsync(old, 2, { ttlMs: 1_000 });
-      if (natsServerMinor() >= 12) await emitted;
+      if (natsServerMinor() >= 12 || update.status === 'fulfilled') await emitted;
       else await expect(emitted).rejects.toThrow(/ignores ttlMs, and cannot be changed.*upgrade the server to 2\.12/);
     });
 

@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
+import { nestMajor } from '../../support/nest-version.js';
 import { eventually } from '../../support/wait.js';
 
 contract(
@@ -29,7 +30,8 @@ contract(
       await eventually(() => expect(status()).toMatchObject({ status: 'up' }), { timeoutMs: 20_000 });
     });
 
-    it('is included in the Terminus response', async () => {
+    it('is included in the Terminus response', async ({ skip }) => {
+      skip(nestMajor < 12, 'Terminus 12 needs Nest 12; test/consumers covers earlier versions');
       const client = await t.client();
       const indicator = new StanHealthIndicator({ client });
       cleanUpAfterTest(() => indicator.close());

@@ -82,7 +82,11 @@ contract(
 
       t.only('nack', 'passes headers', async () => {
         const ask = await start(fresh('price'));
-        expect(await ask(new NatsRecordBuilder('tenant').setHeaders({ 'x-tenant': 'eu' }).build())).toEqual(['eu']);
+        const natsHeaders = headers();
+        natsHeaders.set('x-tenant', 'eu');
+        // Before version 12, Nest's client does not accept a plain object.
+        const given = direction.startsWith('Nest') && nestMajor < 12 ? natsHeaders : { 'x-tenant': 'eu' };
+        expect(await ask(new NatsRecordBuilder('tenant').setHeaders(given).build())).toEqual(['eu']);
       });
     });
 
