@@ -63,7 +63,7 @@ export class DeliveryPipeline {
     this.scheduler = new Scheduler(setup, this.table, policy, {
       lastArrivalMs: () => this.monitor.lastArrivalMs,
       runsHandler: ({ source, message }) =>
-        source.kind !== 'delivered' || this.runner.findRequest(message) === undefined,
+        source.kind !== 'delivered' || this.runner.findDeadLetterRequest(message) === undefined,
       decode: (message) => this.runner.inOwnContext(setup.decode, message),
       onDequeued: (event, nowMs) => {
         this.extendable?.restartAckWait(event, nowMs);
@@ -133,7 +133,7 @@ export class DeliveryPipeline {
       duplicates.settled(message);
       this.acceptFrom(message, ackedOnArrival);
     } else {
-      const delayMs = known === undefined ? 0 : this.getDelayMs(known, message);
+      const delayMs = known === undefined ? 0 : this.delayOrSkip(known, message);
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
       const event = table.admit(message, delivered, this.monitor.arrivalMs());
       this.extendable?.adoptRenewals(event);
@@ -153,9 +153,9 @@ export class DeliveryPipeline {
   }
 
   /** How long the redelivery of a failed event must wait here; undefined if it is skipped. */
-  private getDelayMs(event: TrackedEvent, message: DriverMessage): number | undefined {
+  private delayOrSkip(event: TrackedEvent, message: DriverMessage): number | undefined {
     const { failure } = event;
-    if (failure === undefined || this.runner.findRequest(message) !== undefined) return 0;
+    if (failure === undefined || this.runner.findDeadLetterRequest(message) !== undefined) return 0;
     const nowMs = this.setup.clock.nowMs();
     const delayMs = Math.max(0, (failure.notBeforeMs ?? 0) - nowMs);
     if (failure.givenUp !== undefined) this.skip(message, 'givenUp', failure.givenUp);

@@ -190,7 +190,7 @@ export class FailureHandler {
    * @param hasRun - whether the current delivery has run the handler
    */
   async deadLetterOnRequest(event: TrackedEvent, by: string, hasRun: boolean): Promise<void> {
-    const lastError = event.stored?.record.error ?? event.failure?.lastError;
+    const lastError = event.storedRetry?.record.error ?? event.failure?.lastError;
     const error = new Error(`requested by ${by}${lastError === undefined ? '' : `; last failure: ${lastError}`}`);
     // The stack would point here, not to the handler.
     Object.assign(error, { name: 'DeadLetterRequest', stack: undefined });

@@ -56,8 +56,8 @@ export class Runner implements RunHost {
     const { clock, hasListeners, retryRecords } = this.setup;
     const run = new Run(event, hasListeners() ? clock.nowMs() : undefined, this);
     const loading = retryRecords?.load(event);
-    if (loading === undefined) this.inOwnContext(this.decode, run);
-    else this.watch(run, loading, () => this.inOwnContext(this.decode, run), false);
+    if (loading === undefined) this.inOwnContext(this.decodeAndHandle, run);
+    else this.watch(run, loading, () => this.inOwnContext(this.decodeAndHandle, run), false);
   }
 
   inOwnContext<Argument, Result>(work: (argument: Argument) => Result, argument: Argument): Result {
@@ -68,7 +68,7 @@ export class Runner implements RunHost {
   abortRequestedRuns(): void {
     const limitMs = stallLimitMs(getConfiguredAckWaitMs(this.options));
     for (const run of [...this.watched.keys()]) {
-      const request = run.event.isSettled() ? undefined : this.findRequest(run.event.storedMessage);
+      const request = run.event.isSettled() ? undefined : this.findDeadLetterRequest(run.event.storedMessage);
       if (request === undefined) continue;
       const { subject, sequence } = run.message;
       run.abort('operator', new UnfinishedHandlerError(subject, sequence, limitMs, undefined, 'operator'), request.by);
@@ -109,13 +109,13 @@ export class Runner implements RunHost {
     this.scheduler.releaseLimits(event);
   }
 
-  findRequest(message: DriverMessage): DeadLetterRequest | undefined {
+  findDeadLetterRequest(message: DriverMessage): DeadLetterRequest | undefined {
     const { deadLetterRequests, service, options } = this.setup;
     return options.deadLetter === undefined ? undefined : deadLetterRequests?.find(service, message);
   }
 
   /** Hot path: not an async function, and creates no promise for a synchronous handler. */
-  private readonly decode = (run: Run): void => {
+  private readonly decodeAndHandle = (run: Run): void => {
     const { event } = run;
     if (this.deadLetterIfRequested(run)) return;
     this.repeated.starting(event);
@@ -222,8 +222,8 @@ export class Runner implements RunHost {
 
   private deadLetterIfRequested(run: Run): boolean {
     const { event } = run;
-    const recorded = this.options.deadLetter === undefined ? undefined : event.stored?.record.deadLetterBy;
-    const by = this.findRequest(event.storedMessage)?.by ?? recorded;
+    const recorded = this.options.deadLetter === undefined ? undefined : event.storedRetry?.record.deadLetterBy;
+    const by = this.findDeadLetterRequest(event.storedMessage)?.by ?? recorded;
     if (by === undefined) return false;
     // The request must not abort it as well.
     this.watched.delete(run);

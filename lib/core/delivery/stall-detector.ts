@@ -81,11 +81,11 @@ export class StallDetector {
         timeoutMs: options.timeoutMs,
       };
     };
-    const describeFailed = ({ message: { subject, sequence }, failure, stored }: FailedEvent): FailingEvent => {
+    const describeFailed = ({ message: { subject, sequence }, failure, storedRetry }: FailedEvent): FailingEvent => {
       const { deliveries, lastError: error, deferMs, sinceMs, atMs } = failure;
       const retryInMs = Math.round(atMs + (deferMs ?? options.ackWaitMs) - nowMs);
       const event = { ...common, subject, sequence, deliveries, error, retryInMs, state: 'failing' } as const;
-      if (deferMs !== undefined) return stored === undefined ? event : { ...event, hasRecord: true };
+      if (deferMs !== undefined) return storedRetry === undefined ? event : { ...event, hasRecord: true };
       const isStalled = stall?.kind === 'failing' || stall?.sequence === sequence;
       return { ...event, forMs: Math.round(nowMs - sinceMs), isStalled };
     };

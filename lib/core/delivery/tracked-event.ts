@@ -9,7 +9,8 @@ import type { PendingMessage, Source } from './sources.js';
  * renews its delivery; there is never a second one. CONTRIBUTING.md has a diagram of the states.
  *
  * A delivery begins when the event is admitted, and lasts until `endDelivery()`; the server also counts each renewal as one.
- * A run is one start by the scheduler, and a try is the number of a run within its delivery.
+ * A run is one start by the scheduler, which calls the handler once unless a gate skips or repeats the call. A try is the
+ * number of a run within its delivery.
  *
  * Other classes read the fields, and change them only through the methods.
  */
@@ -19,14 +20,14 @@ export class TrackedEvent implements PendingMessage {
   dueAtMs = -Infinity;
   /** The number of runs in this delivery. */
   tries = 0;
-  /** Arrivals that did not run the handler. The server counts them as deliveries, but they are not failures. */
+  /** Arrivals that the server counts as deliveries but that are no failures: no handler ran, or the failure was waived. */
   renewals = 0;
   /** An upper bound on earlier runs, if the event store has counted them. */
   maxRunsBefore = Infinity;
   /** The last failed delivery. */
   failure: Failure | undefined = undefined;
   /** Its retry record, as last read or written here. */
-  stored: StoredRetry | undefined = undefined;
+  storedRetry: StoredRetry | undefined = undefined;
   /** Its key by the option `perKey`. */
   key: string | undefined = undefined;
   /** How many of its runs here have returned without an ack since its last failure. */
@@ -168,8 +169,8 @@ export class TrackedEvent implements PendingMessage {
     this.maxRunsBefore = count;
   }
 
-  setStored(stored: StoredRetry | undefined): void {
-    this.stored = stored;
+  setStoredRetry(stored: StoredRetry | undefined): void {
+    this.storedRetry = stored;
   }
 
   setKey(key: string | undefined): void {
@@ -190,7 +191,7 @@ export class TrackedEvent implements PendingMessage {
     this.dueAtMs = untilMs;
   }
 
-  /** @param isExpected - false if the failure does not count against `maxInFlight`, or is reported elsewhere */
+  /** @param isExpected - false if its source is not `delivered`, or if the event store is down, which is reported separately */
   failed(failure: Failure, isExpected: boolean, nowMs: number): void {
     this.failure = failure;
     this.carriedTries = 0;

@@ -156,16 +156,16 @@ export class Publisher {
   private encode(subject: string, data: unknown, metadata: unknown): EncodedData | Promise<EncodedData> {
     const { encoder, options } = this.setup;
     if (options.contract === undefined) return encoder.encode(subject, data, metadata);
-    let early: Promise<EncodedData> | undefined;
+    let encodedBeforeValidation: Promise<EncodedData> | undefined;
     // The caller may change its data while the schema is still validating it.
     const checked = options.contract.toWire(subject, data, (pending) => {
-      early = new Promise((resolve) => resolve(encoder.encode(subject, pending, metadata)));
-      early.catch(() => undefined);
+      encodedBeforeValidation = new Promise((resolve) => resolve(encoder.encode(subject, pending, metadata)));
+      encodedBeforeValidation.catch(() => undefined);
     });
     if (!(checked instanceof Promise))
       return this.sampleRoundTrip(subject, checked, encoder.encode(subject, checked, metadata));
     return checked.then((valid: unknown) =>
-      this.sampleRoundTrip(subject, valid, early ?? encoder.encode(subject, valid, metadata)),
+      this.sampleRoundTrip(subject, valid, encodedBeforeValidation ?? encoder.encode(subject, valid, metadata)),
     );
   }
 

@@ -24,7 +24,7 @@ export class RetryRecords {
   /** The event's earlier failures; undefined if records do not apply to it. */
   countFailures(event: TrackedEvent): number | undefined {
     if (event.source.kind !== 'delivered') return undefined;
-    return event.stored?.record.failures ?? (this.unrecorded.has(event) ? undefined : 0);
+    return event.storedRetry?.record.failures ?? (this.unrecorded.has(event) ? undefined : 0);
   }
 
   /** Call it before the nak, so that the next delivery finds the record. */
@@ -43,12 +43,12 @@ export class RetryRecords {
       version,
       failures,
       error,
-      since: event.stored?.record.since ?? nowMs,
+      since: event.storedRetry?.record.since ?? nowMs,
       retryAt: nowMs + Math.round(retryInMs),
       canDeadLetter: options.deadLetter !== undefined,
     };
     try {
-      event.setStored(await stream.write(record, event.stored));
+      event.setStoredRetry(await stream.write(record, event.storedRetry));
       // The app may have acked it manually meanwhile.
       if (event.isSettled()) this.remove(event);
     } catch (cause) {
@@ -57,17 +57,17 @@ export class RetryRecords {
   }
 
   /** Call it after the ack. */
-  remove({ stored }: TrackedEvent): void {
-    if (stored !== undefined) void this.setup.stream.delete(stored);
+  remove({ storedRetry }: TrackedEvent): void {
+    if (storedRetry !== undefined) void this.setup.stream.delete(storedRetry);
   }
 
   private async read(event: TrackedEvent): Promise<void> {
     const { stream, options } = this.setup;
     const id = { ack: event.message.reply ?? '', timestampNs: event.message.timestampNs };
     try {
-      event.setStored(await stream.read(id));
+      event.setStoredRetry(await stream.read(id));
       // With `perKey`, the server's count includes each time that the event was sent back.
-      if (event.stored === undefined && options.perKey === undefined && (await stream.predates(id)))
+      if (event.storedRetry === undefined && options.perKey === undefined && (await stream.predates(id)))
         this.unrecorded.add(event);
     } catch (cause) {
       this.warn('read', cause);

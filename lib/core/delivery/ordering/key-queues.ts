@@ -96,7 +96,7 @@ export class KeyQueues {
     if (queue === undefined) return;
     this.entries.delete(event);
     // A redelivered event without a retry record was sent back, perhaps by an earlier instance. More are likely to follow.
-    if (event.message.redelivered && event.isSettled() && event.stored === undefined)
+    if (event.message.redelivered && event.isSettled() && event.storedRetry === undefined)
       this.lastReturnAtMs = Math.max(this.lastReturnAtMs, this.setup.clock.nowMs() + maxReturnGapMs);
     if (queue.offered === event) queue.offered = undefined;
     else if (!queue.running.delete(event)) queue.waiting.splice(queue.waiting.lastIndexOf(event), 1);

@@ -97,7 +97,7 @@ export class FollowedStream {
   /** The streams that the subject has left, with the last delivered sequence, in case it returns. */
   private readonly drainedStreams = new Map<string, { readonly stream: StreamInfo; readonly sentTo: number }>();
   /** Set until the subscription is back in its own stream. */
-  private move: MissedMove | undefined;
+  private missedMove: MissedMove | undefined;
   /** Kept until the consumer is replaced, since a peer may delete it first, or creating the next one may fail. */
   private outdated: OutdatedConsumer | undefined;
   /** Since when only unacked events have kept it on a stream that has lost the subject. */
@@ -120,7 +120,7 @@ export class FollowedStream {
 
   /** Whether the subscription switches streams as soon as it has drained the current one. */
   get isFollowingMove(): boolean {
-    return this.move !== undefined;
+    return this.missedMove !== undefined;
   }
 
   /** The creation time of the consumer whose position the next one continues. */
@@ -130,7 +130,7 @@ export class FollowedStream {
 
   /** Returns false if earlier events have to be read from another stream first. */
   arrived(message: JetStreamMessage): boolean {
-    if (this.move !== undefined && message.timestampNs > (this.move.toMs + 1) * nsPerMs) return false;
+    if (this.missedMove !== undefined && message.timestampNs > (this.missedMove.toMs + 1) * nsPerMs) return false;
     this.position.arrived(message);
     return true;
   }
@@ -164,17 +164,17 @@ export class FollowedStream {
         return lookup;
       }
       // The first finding is only recorded, so a consumer is deleted at the second check at the earliest.
-      const previous = this.outdated?.consumer;
+      const outdatedAtLastCheck = this.outdated?.consumer;
       const confirmed = await this.rereadOutdated(outdated, lookup.change);
       // If a peer has just deleted the consumer, its replacement still needs the last known position.
       this.outdated = confirmed ?? this.outdated ?? outdated;
-      if (isSameConsumer(previous, confirmed?.consumer)) return this.discardConsumer(lookup);
+      if (isSameConsumer(outdatedAtLastCheck, confirmed?.consumer)) return this.discardConsumer(lookup);
     }
   }
 
   /** The start position for a new consumer. Rejects with a `JetStreamApiError`. */
   async findStart({ stream, change }: Lookup): Promise<NewStart> {
-    const { move, request, position, outdated } = this;
+    const { missedMove: move, request, position, outdated } = this;
     if (move?.stream === stream.config.name) return getInterimStart(move, stream);
     const isFirst = position.streamName === undefined && outdated === undefined;
     if (isFirst) return { startAt: toAbsoluteStart(request.startAt, stream) };
@@ -201,12 +201,12 @@ export class FollowedStream {
     const isMoved = name !== undefined && name !== stream.config.name;
     // Members that start later would search the drained consumer for events. During a missed move it stays, to show
     // them that none are left.
-    if (isMoved && this.state === 'drained' && !this.host.hasExternalConsumers && this.move === undefined)
+    if (isMoved && this.state === 'drained' && !this.host.hasExternalConsumers && this.missedMove === undefined)
       this.host.api.deleteConsumer(name, this.consumerName).catch(() => undefined);
     const ownsSubject = holds(stream.config, this.request.subject);
-    if (isMoved && stream.config.name === this.move?.home) {
-      void finishMovedSubject(this.reader, this.move, consumer);
-      this.move = undefined;
+    if (isMoved && stream.config.name === this.missedMove?.home) {
+      void finishMovedSubject(this.reader, this.missedMove, consumer);
+      this.missedMove = undefined;
     }
     if (ownsSubject || isInterim) this.state = 'origin';
     else if (isMoved || change !== undefined) this.state = 'copy';
@@ -275,7 +275,7 @@ export class FollowedStream {
     if (isDrained) this.drainedStreams.set(streamName, { stream, sentTo: consumer.delivered.stream_seq });
     if (hasLostSubject && !hasEventsLeft) return this.findAfterMove(followed);
     this.checkBlockedMove(followed, hasLostSubject);
-    return (await this.followMove(followed)) ?? followed;
+    return (await this.followMissedMove(followed)) ?? followed;
   }
 
   private async findFirstTarget(): Promise<ReadTarget> {
@@ -308,20 +308,20 @@ export class FollowedStream {
   /** At startup: the subject may have been moved to another stream and back. */
   private async findMissedMove(stream: StreamInfo, consumer: ConsumerInfo): Promise<ReadTarget | undefined> {
     const { formerSubjects, hasExternalConsumers } = this.host;
-    this.move = undefined;
+    this.missedMove = undefined;
     if (hasExternalConsumers || !holds(stream.config, this.request.subject)) return undefined;
     // If another member is pulling, the group was not stopped. With `singleActive` every member checks, since any may
     // be pinned next.
     if (consumer.num_waiting > 0 && this.request.singleActive !== true) return undefined;
     const move = await findMovedSubject(this.reader, formerSubjects, { stream, consumer });
     if (move === undefined) return undefined;
-    this.move = { ...move, home: stream.config.name, streams: [move.stream] };
-    return this.followMove({ stream, consumer });
+    this.missedMove = { ...move, home: stream.config.name, streams: [move.stream] };
+    return this.followMissedMove({ stream, consumer });
   }
 
   /** Resolves with the other stream once all earlier events in this one are handled. */
-  private async followMove({ stream, consumer }: ReadTarget): Promise<ReadTarget | undefined> {
-    const { move } = this;
+  private async followMissedMove({ stream, consumer }: ReadTarget): Promise<ReadTarget | undefined> {
+    const move = this.missedMove;
     if (move === undefined || consumer === undefined || stream.config.name !== move.home) return undefined;
     if (await hasEarlierEvents(this.reader, stream, consumer, move)) return undefined;
     const target = await unlessMissing(this.inspect(move.stream));
@@ -329,7 +329,7 @@ export class FollowedStream {
     const isOver = async (): Promise<boolean> =>
       getReadElsewhereMs(await this.host.api.consumerInfo(move.home, this.consumerName)) >= move.toMs;
     if (target === undefined || (target.consumer === undefined && (await isOver()))) {
-      this.move = undefined;
+      this.missedMove = undefined;
       return undefined;
     }
     return { ...target, isInterim: true };
@@ -359,7 +359,8 @@ export class FollowedStream {
       between = stream;
     }
     if (between === undefined) return undefined;
-    if (this.move !== undefined) this.move = { ...this.move, toMs: untilMs, streams: [...this.move.streams, between] };
+    if (this.missedMove !== undefined)
+      this.missedMove = { ...this.missedMove, toMs: untilMs, streams: [...this.missedMove.streams, between] };
     return { ...(await this.inspect(between)), isInterim: true };
   }
 

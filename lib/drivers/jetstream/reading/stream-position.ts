@@ -137,9 +137,9 @@ export class StreamPosition {
     const { delivered } = consumer;
     const continuesPrevious = isCreatedHere || (isSameStream && this.isContinuation(consumer));
     // The response of a consumer that is being read may be older than its last delivery, so it shows no setback.
-    const isSetBack = delivered.stream_seq < this.last.sequence && (isCreatedHere || !isReading);
+    const isBehindPosition = delivered.stream_seq < this.last.sequence && (isCreatedHere || !isReading);
     if (!continuesPrevious) this.duplicatesUpTo = 0;
-    else if (isSetBack) this.duplicatesUpTo = Math.max(this.last.sequence, this.duplicatesUpTo);
+    else if (isBehindPosition) this.duplicatesUpTo = Math.max(this.last.sequence, this.duplicatesUpTo);
 
     // An operator may start a consumer beyond the end, which must not look like a loss at the next check.
     const toMark = (sequence = 0): Mark => ({ sequence: Math.min(sequence, stream.state.last_seq), timestampNs: 0 });

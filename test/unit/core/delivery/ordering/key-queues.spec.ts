@@ -63,7 +63,7 @@ describe('a handler with perKey', () => {
     const { harness } = createHandler({});
     await harness.arrive(1, { data: '"a"', redeliveryCount });
     const run = harness.lastRun();
-    run.delivery.event.setStored(stored);
+    run.delivery.event.setStoredRetry(stored);
     await (fails ? run.fail(new Error('no')) : run.succeed());
     expect(harness.pipeline.isOverflowing()).toBe(isOverflowing);
   });
