@@ -118,8 +118,9 @@ export class DeliveryPipeline {
       duplicates.arrived(message, known.isSettled());
       const nowMs = this.monitor.arrivalMs();
       const leftMs = known.ackWaitLeftMs(nowMs);
-      this.fixed?.recordRenewal(message, leftMs);
+      const mustAck = this.checkRedelivery(known, message, nowMs);
       known.renew(message, nowMs);
+      if (mustAck && known.ackBeforeRun()) this.scheduler.renewed(known);
       this.skip(message, reason);
       if (reason === 'running') this.monitor.redelivered(known, leftMs);
       return;
@@ -135,11 +136,23 @@ export class DeliveryPipeline {
     } else {
       const delayMs = known === undefined ? 0 : this.delayOrSkip(known, message);
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
-      const event = table.admit(message, delivered, this.monitor.arrivalMs());
+      const nowMs = this.monitor.arrivalMs();
+      const mustAck = known !== undefined && this.checkRedelivery(known, message, nowMs);
+      const event = table.admit(message, delivered, nowMs);
+      if (mustAck) event.ackBeforeRun();
       this.extendable?.adoptRenewals(event);
       this.scheduler.enter(event, delayMs);
       this.extendable?.startExtending(event);
     }
+  }
+
+  /**
+   * Returns true if the event must be acked on arrival, since another member could get it while it waits here. After a
+   * silence, that may have happened already.
+   */
+  private checkRedelivery(event: TrackedEvent, message: DriverMessage, nowMs: number): boolean {
+    const isOverdue = this.fixed?.recordRedelivery(event, message, nowMs) === true;
+    return isOverdue && this.scheduler.ackOnStart?.isSilent(nowMs) !== true;
   }
 
   /** Runs a skipped redelivery whose claim was released. */

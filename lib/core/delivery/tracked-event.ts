@@ -223,12 +223,14 @@ export class TrackedEvent implements PendingMessage {
   /** Thousands of events may be away for days, and a message keeps its whole network buffer in memory. */
   dropPayload(): void {
     if (this.isHere || this.settled) return;
-    const { subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery } = this.message;
-    this.message = { ...noPayload, subject, sequence, timestampNs, redelivered, redeliveryCount, pullRedelivery };
+    const { subject, sequence, timestampNs, redelivered, redeliveryCount, isResumed, pullRedelivery } = this.message;
+    const kept = { subject, sequence, timestampNs, redelivered, redeliveryCount, isResumed, pullRedelivery };
+    this.message = { ...noPayload, ...kept };
   }
 
   /** Acks it ahead of its run. Returns false if its session has ended, since the server then redelivers it. */
   ackBeforeRun(): boolean {
+    if (this.source.kind === 'ackedOnArrival') return true;
     if (!this.message.ack()) return false;
     this.settled = true;
     this.owner.onAcked(this, true);

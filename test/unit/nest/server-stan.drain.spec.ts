@@ -57,3 +57,13 @@ it.each([
   await server.close();
   expect(lines.filter((line) => line.includes('dropped'))).toEqual(expected);
 });
+
+it('with onDelivery, a drain that times out counts an overdue event that was acked on arrival', async () => {
+  const hang = () => new Promise(() => undefined);
+  const options = { ackMode: 'onDelivery', concurrency: 1, queueGroup: 'orders', durableName: 'orders' } as const;
+  const { server, deliver } = await startService(hang, options);
+  await deliver([1, 2, 3]);
+  await deliver([2], 1);
+  await server.close();
+  expect(lines.filter((line) => line.includes('dropped'))).toEqual([expect.stringMatching(/1 event of.*maxInFlight/)]);
+});

@@ -36,6 +36,11 @@ export class AckOnStart {
     return false;
   }
 
+  /** Whether pings have gone unanswered for so long that an arrival may have been held up. */
+  isSilent(nowMs: number): boolean {
+    return nowMs - (this.silentSinceMs ?? Infinity) >= pingIntervalMs * 2;
+  }
+
   /** Runs an acked event. One that has just arrived does not wait, since a socket write for each would slow fast handlers. */
   run(event: TrackedEvent, waitedMs: number): void {
     if (waitedMs <= freshMs && this.unflushed.length === 0) this.startRun(event);
@@ -49,9 +54,9 @@ export class AckOnStart {
 
   /** An event that has arrived during a silence may have been sent at its start. */
   private endSilence(): void {
-    const { silentSinceMs: sinceMs = Infinity } = this;
+    const sinceMs = this.isSilent(this.repliedAtMs) ? this.silentSinceMs : undefined;
     this.silentSinceMs = undefined;
-    if (this.repliedAtMs - sinceMs < pingIntervalMs * 2) return;
+    if (sinceMs === undefined) return;
     for (const event of this.table.listHere()) event.endAckWait(sinceMs + this.setup.options.ackWaitMs);
   }
 

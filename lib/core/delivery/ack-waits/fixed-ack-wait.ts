@@ -16,8 +16,8 @@ export class FixedAckWait extends AckWaitPolicy {
   private slowestRunMs = 0;
   private areClaimsIgnored = false;
   private readonly claimedUntilMs = new WeakMap<TrackedEvent, number>();
-  /** The redeliveries that came too soon to have been with another member, and so have their whole ack wait. */
-  private readonly directRenewals = new WeakSet<DriverMessage>();
+  /** How much of its ack wait had elapsed when the event arrived, if it was redelivered to the same member. */
+  private readonly lateByMs = new WeakMap<TrackedEvent, number>();
 
   isExtending(): boolean {
     return false;
@@ -51,9 +51,26 @@ export class FixedAckWait extends AckWaitPolicy {
     this.areClaimsIgnored = areIgnored;
   }
 
-  /** @param leftMs - what was left of the previous ack wait when this redelivery arrived */
-  recordRenewal(message: DriverMessage, leftMs: number): void {
-    if (leftMs > -handoverDelayMs) this.directRenewals.add(message);
+  /**
+   * A redelivery to the same member adds an ack wait to the previous deadline, however late it is [STAN-ACK-13]. So after a
+   * resume, a restart or a missed timer, the server may pass the event to another member at any moment. Returns true in that
+   * case, if events are acked on start. Call it before the event takes the message.
+   */
+  recordRedelivery(event: TrackedEvent, message: DriverMessage, nowMs: number): boolean {
+    const { options } = this.setup;
+    if (!this.isShared || !acksOnStart(options)) return false;
+    const previous = event.message;
+    // The count belongs to the group, so a gap in it means that another member has had the event.
+    if (message.isResumed === true || message.redeliveryCount > previous.redeliveryCount + 1) {
+      this.lateByMs.delete(event);
+      return false;
+    }
+    const measuredMs = (this.lateByMs.get(event) ?? getLostMs(event)) - event.ackWaitLeftMs(nowMs);
+    // A restart resets the count, redelivers early, and derives the deadline from the time of the publish.
+    const isRestarted = message.redeliveryCount <= previous.redeliveryCount || measuredMs < -this.marginMs;
+    const lateByMs = previous.isResumed === true || isRestarted ? Infinity : Math.max(0, measuredMs);
+    this.lateByMs.set(event, lateByMs);
+    return lateByMs > options.ackWaitMs * maxLateShare;
   }
 
   /** Call it when a queued event starts. */
@@ -89,10 +106,7 @@ export class FixedAckWait extends AckWaitPolicy {
     const lostMs = getLostMs(event);
     // Only the ack has to be in time, however long the run takes.
     if (acksOnStart(options))
-      return Math.min(
-        this.marginMs + (this.directRenewals.has(event.message) ? 0 : lostMs),
-        options.ackWaitMs - this.marginMs,
-      );
+      return Math.min(this.marginMs + (this.lateByMs.get(event) ?? lostMs), options.ackWaitMs - this.marginMs);
     // Older releases and disconnected members miss a claim, so an ordinary run should not depend on it.
     if (event.tries === 0 && claims !== undefined && !this.areClaimsIgnored)
       return Math.min(this.slowestRunMs + lostMs, this.timeoutMs) + this.marginMs;
@@ -118,8 +132,8 @@ function getLostMs({ pending }: TrackedEvent): number {
 /** STAN starts the ack wait of an event from a leaving member 1.1 s before it redelivers the event [STAN-QUEUE-3]. */
 const lostInHandoverMs = 1_250;
 
-/** The time between a member's leaving and that redelivery. */
-const handoverDelayMs = 100;
+/** An event that has lost more of its ack wait than this would rarely get a slot in the rest. */
+const maxLateShare = 2 / 3;
 
 /** A slow run counts half as much 23 runs later. */
 const decayPerRun = 0.97;

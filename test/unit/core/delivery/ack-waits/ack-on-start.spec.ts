@@ -163,14 +163,72 @@ describe('a waiting event with onDelivery on JetStream', () => {
 
 describe('a waiting event with onDelivery on STAN', () => {
   it.each([
-    ['has its whole ack wait if it is redelivered on time', 0, [1, 2]],
-    ['has a shorter ack wait if a leaving member may have handed it over', 400, [1]],
-  ])('%s', async (_title, lateMs, expected) => {
+    ['has its whole ack wait if it is redelivered on time', 0, 1, [1, 2]],
+    ['has a shorter ack wait if a leaving member may have handed it over', 400, 2, [1]],
+    ['has a shorter ack wait if it is redelivered late', 1_500, 1, [1]],
+  ])('%s', async (_title, lateMs, redeliveryCount, expected) => {
     const { harness, pass, finishAfter, started } = await createBacklog();
     await pass(ackWaitMs + lateMs);
-    await harness.arrive(2, { redeliveryCount: 1 });
+    await harness.arrive(2, { redeliveryCount });
     await finishAfter(ackWaitMs - 2_000);
     expect(started()).toEqual(expected);
+  });
+
+  it.each([
+    ['on time', {}, [ackWaitMs], 1, 0],
+    ['after another member has had it', {}, [ackWaitMs * 2], 2, 0],
+    ['a whole ack wait late', {}, [ackWaitMs * 2], 1, 1],
+    ['late twice in a row', {}, [ackWaitMs * 1.4, ackWaitMs * 1.4], 1, 1],
+    ['after a resume', { isResumed: true }, [ackWaitMs], 1, 1],
+    ['early, by a restarted server', {}, [ackWaitMs / 2], 1, 1],
+    ['with a count that has started over', { redeliveryCount: 3 }, [ackWaitMs], 1, 1],
+  ])('is acked on arrival only if it may be overdue: redelivered %s', async (_title, first, gaps, count, acks) => {
+    const { harness, pass, finishAfter, started } = await createBacklog({}, false, first);
+    let last;
+    for (const [index, gapMs] of gaps.entries()) {
+      await pass(gapMs);
+      last = await harness.arrive(2, { redeliveryCount: count + index });
+    }
+    expect(last?.acks).toBe(acks);
+    await finishAfter(0);
+    expect([started(), last?.acks]).toEqual([[1, 2], 1]);
+  });
+
+  it('is acked on arrival if it is overdue after it has expired here', async () => {
+    const { harness, pass, finishAfter } = await createBacklog({}, false, { isResumed: true });
+    await finishAfter(ackWaitMs * 2 + 1_000);
+    await harness.arrive(3);
+    await pass(100);
+    expect((await harness.arrive(2, { redeliveryCount: 1 })).acks).toBe(1);
+  });
+
+  it('is not acked on arrival if a silent connection may have held it up', async () => {
+    const { harness, server, pass, finishAfter } = await createBacklog();
+    server.replies = false;
+    await finishAfter(100);
+    await pass(ackWaitMs * 2);
+    expect((await harness.arrive(2, { redeliveryCount: 1 })).acks).toBe(0);
+  });
+
+  describe.each([
+    ['one slot', {}],
+    ['a lane', { concurrency: 4, lane: () => 'all' }],
+  ])('that was acked on arrival, with %s,', (_title, options) => {
+    it.each(['pause', 'stop'] as const)('still runs after %s(), unlike an unacked one', async (method) => {
+      const { harness, server, pass, finishAfter, started } = await createBacklog(options, false, { isResumed: true });
+      await pass(ackWaitMs);
+      await harness.arrive(2, { redeliveryCount: 1 });
+      const unacked = await harness.arrive(3);
+      harness.pipeline[method]();
+      server.replies = false;
+      await pass(100);
+      expect(started()).toEqual([1]);
+      await finishAfter(100);
+      await finishAfter(100);
+      await harness.pipeline.whenIdle();
+      harness.pipeline.resume();
+      expect([started(), unacked.acks]).toEqual([[1, 2], 0]);
+    });
   });
 
   it('is not overtaken at the end of its ack wait if the handler has several slots', async () => {
