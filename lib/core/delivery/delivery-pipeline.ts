@@ -118,9 +118,9 @@ export class DeliveryPipeline {
       duplicates.arrived(message, known.isSettled());
       const nowMs = this.monitor.arrivalMs();
       const leftMs = known.ackWaitLeftMs(nowMs);
-      const mustAck = this.checkRedelivery(known, message, nowMs);
+      const isOverdue = this.fixed?.recordRedelivery(known, message, nowMs) === true;
       known.renew(message, nowMs);
-      if (mustAck && known.ackBeforeRun()) this.scheduler.renewed(known);
+      if (isOverdue && this.scheduler.ackOnStart?.ackOverdue(known, nowMs) === true) this.scheduler.renewed(known);
       this.skip(message, reason);
       if (reason === 'running') this.monitor.redelivered(known, leftMs);
       return;
@@ -137,22 +137,13 @@ export class DeliveryPipeline {
       const delayMs = known === undefined ? 0 : this.delayOrSkip(known, message);
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
       const nowMs = this.monitor.arrivalMs();
-      const mustAck = known !== undefined && this.checkRedelivery(known, message, nowMs);
+      const isOverdue = known !== undefined && this.fixed?.recordRedelivery(known, message, nowMs) === true;
       const event = table.admit(message, delivered, nowMs);
-      if (mustAck) event.ackBeforeRun();
+      if (isOverdue) this.scheduler.ackOnStart?.ackOverdue(event, nowMs);
       this.extendable?.adoptRenewals(event);
       this.scheduler.enter(event, delayMs);
       this.extendable?.startExtending(event);
     }
-  }
-
-  /**
-   * Returns true if the event must be acked on arrival, since another member could get it while it waits here. After a
-   * silence, that may have happened already.
-   */
-  private checkRedelivery(event: TrackedEvent, message: DriverMessage, nowMs: number): boolean {
-    const isOverdue = this.fixed?.recordRedelivery(event, message, nowMs) === true;
-    return isOverdue && this.scheduler.ackOnStart?.isSilent(nowMs) !== true;
   }
 
   /** Runs a skipped redelivery whose claim was released. */

@@ -2,6 +2,7 @@ import type { DriverMessage } from '../../driver/driver.js';
 import { setImmediate } from '../../util/clock.js';
 import type { ClockTimer } from '../../util/clock.js';
 import type { EventTable } from '../event-table.js';
+import { byTime } from '../ordering/lanes.js';
 import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
@@ -19,6 +20,8 @@ export class AckOnStart {
   private pingTimer: ClockTimer | undefined;
   /** The events whose ack is still buffered, in order. */
   private readonly unflushed: TrackedEvent[] = [];
+  /** The waiting events of `ackOverdue()`. */
+  private readonly ackedEarly = new Set<TrackedEvent>();
 
   constructor(
     private readonly setup: Pick<DeliveryPipelineSetup, 'clock' | 'options' | 'ping' | 'isConnected'>,
@@ -29,6 +32,7 @@ export class AckOnStart {
 
   /** Whether an ack would reach the server. If that is unknown, it pings, and calls `startReady` later. */
   hasContact({ message }: TrackedEvent, lastArrivalMs: number, nowMs: number): boolean {
+    if (this.setup.ping === undefined) return true;
     const validMs = Math.min(Math.max(freshMs, (this.minRoundTripMs ?? 0) * roundTripsPerPing), maxValidMs);
     const isUp = this.silentSinceMs === undefined && this.setup.isConnected?.() !== false;
     if (isUp && (nowMs - lastArrivalMs <= freshMs || nowMs - this.repliedAtMs <= validMs)) return true;
@@ -36,20 +40,41 @@ export class AckOnStart {
     return false;
   }
 
-  /** Whether pings have gone unanswered for so long that an arrival may have been held up. */
-  isSilent(nowMs: number): boolean {
-    return nowMs - (this.silentSinceMs ?? Infinity) >= pingIntervalMs * 2;
+  /**
+   * Acks a waiting event that the server may pass to another member at any moment, and returns whether it did. After a silence
+   * that may have happened already. Each ack lets in another event, so at most one window waits in this way.
+   */
+  ackOverdue(event: TrackedEvent, nowMs: number): boolean {
+    const hasRoom = this.ackedEarly.size < this.setup.options.maxInFlight;
+    if (event.state !== 'queued' || !hasRoom || this.isSilent(nowMs) || !event.ackBeforeRun()) return false;
+    this.ackedEarly.add(event);
+    return true;
+  }
+
+  /** Call it before a drain, in which an event that was acked early must not overtake the unacked ones. */
+  ackPredecessors(mayAck: (event: TrackedEvent) => boolean): void {
+    const last = [...this.ackedEarly].sort(byTime).at(-1);
+    if (last === undefined) return;
+    for (const event of this.table.listHere())
+      if (event.state === 'queued' && byTime(event, last) < 0 && mayAck(event)) event.ackBeforeRun();
   }
 
   /** Runs an acked event. One that has just arrived does not wait, since a socket write for each would slow fast handlers. */
   run(event: TrackedEvent, waitedMs: number): void {
-    if (waitedMs <= freshMs && this.unflushed.length === 0) this.startRun(event);
+    if (this.ackedEarly.size > 0) this.ackedEarly.delete(event);
+    const isFresh = waitedMs <= freshMs && this.unflushed.length === 0;
+    if (isFresh || this.setup.ping === undefined) this.startRun(event);
     else if (this.unflushed.push(event) === 1) setImmediate(() => this.runFlushed());
   }
 
   /** The deliveries of a new connection were not held up in the old one. */
   onReconnect(): void {
     if (this.silentSinceMs !== undefined) this.silentSinceMs = this.setup.clock.nowMs();
+  }
+
+  /** Whether pings have gone unanswered for so long that an arrival may have been held up. */
+  private isSilent(nowMs: number): boolean {
+    return nowMs - (this.silentSinceMs ?? Infinity) >= pingIntervalMs * 2;
   }
 
   /** An event that has arrived during a silence may have been sent at its start. */

@@ -202,6 +202,17 @@ describe('a waiting event with onDelivery on STAN', () => {
     expect((await harness.arrive(2, { redeliveryCount: 1 })).acks).toBe(1);
   });
 
+  it('is not acked on arrival while a whole window of acked events waits', async () => {
+    const { harness, pass, finishAfter } = await createBacklog({ maxInFlight: 2 });
+    for (const sequence of [3, 4]) await harness.arrive(sequence);
+    await pass(ackWaitMs * 2);
+    const acks = [];
+    for (const sequence of [2, 3, 4]) acks.push((await harness.arrive(sequence, { redeliveryCount: 1 })).acks);
+    await finishAfter(ackWaitMs);
+    acks.push((await harness.arrive(4, { redeliveryCount: 2 })).acks);
+    expect(acks).toEqual([1, 1, 0, 1]);
+  });
+
   it('is not acked on arrival if a silent connection may have held it up', async () => {
     const { harness, server, pass, finishAfter } = await createBacklog();
     server.replies = false;
@@ -214,6 +225,20 @@ describe('a waiting event with onDelivery on STAN', () => {
     ['one slot', {}],
     ['a lane', { concurrency: 4, lane: () => 'all' }],
   ])('that was acked on arrival, with %s,', (_title, options) => {
+    it('does not overtake an earlier event in a drain', async () => {
+      const { harness, pass, finishAfter, started } = await createBacklog(options);
+      await harness.arrive(3);
+      for (const redeliveryCount of [1, 2]) {
+        await pass(ackWaitMs);
+        await harness.arrive(2, { redeliveryCount });
+      }
+      await harness.arrive(3, { redeliveryCount: 1 });
+      harness.pipeline.stop();
+      await finishAfter(100);
+      await finishAfter(100);
+      expect(started()).toEqual([1, 2, 3]);
+    });
+
     it.each(['pause', 'stop'] as const)('still runs after %s(), unlike an unacked one', async (method) => {
       const { harness, server, pass, finishAfter, started } = await createBacklog(options, false, { isResumed: true });
       await pass(ackWaitMs);
