@@ -7,6 +7,6 @@ it('removing the record of an event deletes it on the server, and sends nothing 
   const records = new RetryRecords({ stream: { delete: (stored) => deleted.push(stored) } } as never);
   const stored = { id: 'a', revision: 7 };
   records.remove({ storedRetry: undefined } as never);
-  records.remove({ stored } as never);
+  records.remove({ storedRetry: stored } as never);
   expect(deleted).toEqual([stored]);
 });
