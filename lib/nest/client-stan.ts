@@ -362,15 +362,16 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     };
   }
 
-  /** A subclass with its own `send()` or `sendAsync()` may call the hook there, which would convert a reply twice. */
+  /** A subclass may call the hook in its own `send()`, `sendAsync()` or an added method, which would convert a reply twice. */
   private bindReplyHook(hook: 'serializeResponse' | 'serializeError'): (value: unknown) => unknown {
     const { prototype } = ClientStan;
-    const ownMethod = (['send', 'sendAsync'] as const).find((name) => this[name] !== prototype[name]);
+    const mayCallHook = (name: string): boolean => name === 'send' || name === 'sendAsync' || !(name in prototype);
+    const ownMethod = listSubclassMethods(this).find(mayCallHook);
     if (ownMethod === undefined) return (value): unknown => this[hook](value);
     if (this[hook] !== prototype[hook])
       this.logger.warn(
-        `${this.constructor.name} overrides ${ownMethod}(), so ClientStan does not call its ${hook}(); ` +
-          `convert replies in ${ownMethod}(), with a method of another name`,
+        `${this.constructor.name} has its own ${ownMethod}(), so ClientStan does not call its ${hook}(); ` +
+          `convert replies in your methods and rename ${hook}(), or move ${ownMethod}() out of the class`,
       );
     return identity;
   }
@@ -399,4 +400,12 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     await this.clientConnector.current?.ledger.drain();
     await this.clientConnector.current?.requests?.drain();
   }
+}
+
+function listSubclassMethods(client: object): string[] {
+  const prototype = Object.getPrototypeOf(client) as object | null;
+  if (prototype === null || prototype === ClientStan.prototype) return [];
+  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
+  const methods = members.filter(([, { value }]) => typeof value === 'function').map(([name]) => name);
+  return [...methods, ...listSubclassMethods(prototype)];
 }

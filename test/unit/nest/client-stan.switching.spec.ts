@@ -38,7 +38,8 @@ it.each(['dispatchEvent', 'publish'])('warns if a subclass overrides %s(), which
 it.each([
   ['send', 'serializeResponse'],
   ['sendAsync', 'serializeError'],
-])('warns if a subclass overrides %s() and %s(), which it then has to call', (method, hook) => {
+  ['getPrice', 'serializeResponse'],
+])('warns if a subclass has %s() and %s(), which it then has to call', (method, hook) => {
   class Gateway extends ClientStan {}
   Object.assign(Gateway.prototype, { [method]: vi.fn() });
   expect(createClient(Gateway).warn).not.toHaveBeenCalled();

@@ -310,7 +310,7 @@ describe(`compared with the NATS transport of Nest ${nestMajor}`, () => {
   });
 });
 
-it('converts a reply once if a subclass calls the hooks in its own send()', async () => {
+it.each(['send', 'ask'])('converts a reply once if a subclass calls the hooks in its own %s()', async (method) => {
   const broker = await StanBroker.start({ port: 0, jetstream: true });
   cleanUpAfterTest(() => broker.close());
   const options = { servers: broker.url, clientId: 'seats', driver: jetstream() };
@@ -322,7 +322,7 @@ it('converts a reply once if a subclass calls the hooks in its own send()', asyn
   cleanUpAfterTest(() => app.close());
   await app.listen();
   class Gateway extends withHooks(ClientStan) {
-    send(pattern: string, data: unknown) {
+    [method](pattern: string, data: unknown) {
       return super.send(pattern, data).pipe(
         map((response) => this.serializeResponse(response)),
         catchError((err) => of(this.serializeError(err))),
@@ -331,6 +331,6 @@ it('converts a reply once if a subclass calls the hooks in its own send()', asyn
   }
   const client = new Gateway(options);
   cleanUpAfterTest(() => client.close());
-  const replies = await Promise.all([false, true].map((data) => lastValueFrom(client.send('seat', data))));
+  const replies = await Promise.all([false, true].map((data) => lastValueFrom(client[method]('seat', data))));
   expect(replies).toEqual([{ response: 1 }, { err: { code: 404 } }]);
 });
