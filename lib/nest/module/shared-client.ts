@@ -40,7 +40,9 @@ const registrationsByApp = new WeakMap<ModulesContainer, readonly Registration[]
 function areEqual(first: StanClientOptions, second: StanClientOptions): boolean {
   const toComparable = ({ clientId, driver, ...rest }: StanClientOptions): unknown[] => [
     rest,
-    ...[clientId, driver].map((value) => optionSources.get(value as object) ?? value),
+    optionSources.get(driver as object) ?? driver,
+    // An inline function is a new object each time, and the id does not decide where events go.
+    typeof clientId === 'function' ? (optionSources.get(clientId) ?? Function) : clientId,
   ];
   return isDeepStrictEqual(toComparable(first), toComparable(second));
 }

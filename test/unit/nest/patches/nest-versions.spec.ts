@@ -7,6 +7,7 @@ import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { StanMetricsModule } from 'nestjs-stan/prometheus';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { Registry } from 'prom-client';
 import { filter, firstValueFrom } from 'rxjs';
@@ -107,7 +108,8 @@ describe('two registrations', () => {
   it.each([
     ['jetstream()', () => ({ clientId: 'orders', driver: jetstream({ stream: { replicas: 3 } }) })],
     ['uniqueClientId()', () => ({ ...fixed, clientId: uniqueClientId('orders') })],
-  ])('share a client only on Nest 10 if they repeat a call of %s', async (_, createOptions) => {
+    ['an inline function for the id', () => ({ ...fixed, clientId: () => `orders-${randomUUID()}` })],
+  ])('share a client only on Nest 10 if they repeat %s', async (_, createOptions) => {
     const { clients } = await injectClients([registerAsync(createOptions()), registerAsync(createOptions())]);
     expect(new Set(clients).size).toBe(nestMajor < 11 ? 1 : 2);
   });
