@@ -28,6 +28,7 @@ import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { ClientConnector } from './client/client-connector.js';
 import { EmittedEvent, PromisedOutcome } from './client/emitted-event.js';
+import { bindReplyHook } from './client/reply-hooks.js';
 import { registerIdleClient, unregisterIdleClient } from './diagnostics/shared-client-id.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
 import { ClientEvents, clientEventNames } from './listeners/client-events.js';
@@ -341,11 +342,12 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   private makeRequestSender(): RequestSender {
     const { requestTimeoutMs, requests, telemetry, connection } = this.options;
-    const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
+    const warn = (text: string): void => this.logger.warn(text);
+    const encoder = new PacketEncoder('request', warn);
     return {
       timeoutMs: requestTimeoutMs,
-      serializeResponse: this.bindReplyHook('serializeResponse'),
-      serializeError: this.bindReplyHook('serializeError'),
+      serializeResponse: bindReplyHook(this, ClientStan.prototype, 'serializeResponse', warn),
+      serializeError: bindReplyHook(this, ClientStan.prototype, 'serializeError', warn),
       listeners: this.requestListeners,
       attributes: { clientId: connection.clientId, ...getServerAddress(connection.servers) },
       contracts: mergeRequestContracts(requests),
@@ -360,20 +362,6 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
         return this.clientConnector.open().openRequests(encoder);
       },
     };
-  }
-
-  /** A subclass may call the hook in its own `send()`, `sendAsync()` or an added method, which would convert a reply twice. */
-  private bindReplyHook(hook: 'serializeResponse' | 'serializeError'): (value: unknown) => unknown {
-    const { prototype } = ClientStan;
-    const mayCallHook = (name: string): boolean => name === 'send' || name === 'sendAsync' || !(name in prototype);
-    const ownMethod = listSubclassMethods(this).find(mayCallHook);
-    if (ownMethod === undefined) return (value): unknown => this[hook](value);
-    if (this[hook] !== prototype[hook])
-      this.logger.warn(
-        `${this.constructor.name} has its own ${ownMethod}(), so ClientStan does not call its ${hook}(); ` +
-          `convert replies in your methods and rename ${hook}(), or move ${ownMethod}() out of the class`,
-      );
-    return identity;
   }
 
   private getDispatchMetadata(pattern: unknown, data: unknown): unknown {
@@ -400,12 +388,4 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     await this.clientConnector.current?.ledger.drain();
     await this.clientConnector.current?.requests?.drain();
   }
-}
-
-function listSubclassMethods(client: object): string[] {
-  const prototype = Object.getPrototypeOf(client) as object | null;
-  if (prototype === null || prototype === ClientStan.prototype) return [];
-  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
-  const methods = members.filter(([, { value }]) => typeof value === 'function').map(([name]) => name);
-  return [...methods, ...listSubclassMethods(prototype)];
 }

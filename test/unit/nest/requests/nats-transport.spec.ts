@@ -310,27 +310,31 @@ describe(`compared with the NATS transport of Nest ${nestMajor}`, () => {
   });
 });
 
-it.each(['send', 'ask'])('converts a reply once if a subclass calls the hooks in its own %s()', async (method) => {
-  const broker = await StanBroker.start({ port: 0, jetstream: true });
-  cleanUpAfterTest(() => broker.close());
-  const options = { servers: broker.url, clientId: 'seats', driver: jetstream() };
-  const respond = (isSoldOut: boolean) => (isSoldOut ? throwError(() => new RpcException({ code: 404 })) : 1);
-  const app = await NestFactory.createMicroservice(moduleOf({ controllers: [createResponder('seat', respond)] }), {
-    strategy: new ServerStan({ ...options, answerRequests: true }),
-    logger: false,
-  });
-  cleanUpAfterTest(() => app.close());
-  await app.listen();
-  class Gateway extends withHooks(ClientStan) {
-    [method](pattern: string, data: unknown) {
-      return super.send(pattern, data).pipe(
+it.each(['send', 'method', 'field'])(
+  'converts a reply once if a subclass calls the hooks in its own %s',
+  async (name) => {
+    const broker = await StanBroker.start({ port: 0, jetstream: true });
+    cleanUpAfterTest(() => broker.close());
+    const options = { servers: broker.url, clientId: 'seats', driver: jetstream() };
+    const respond = (isSoldOut: boolean) => (isSoldOut ? throwError(() => new RpcException({ code: 404 })) : 1);
+    const app = await NestFactory.createMicroservice(moduleOf({ controllers: [createResponder('seat', respond)] }), {
+      strategy: new ServerStan({ ...options, answerRequests: true }),
+      logger: false,
+    });
+    cleanUpAfterTest(() => app.close());
+    await app.listen();
+    class Gateway extends withHooks(ClientStan) {}
+    function sendAndConvert(pattern: string, data: unknown) {
+      return ClientStan.prototype.send.call(this, pattern, data).pipe(
         map((response) => this.serializeResponse(response)),
         catchError((err) => of(this.serializeError(err))),
       );
     }
-  }
-  const client = new Gateway(options);
-  cleanUpAfterTest(() => client.close());
-  const replies = await Promise.all([false, true].map((data) => lastValueFrom(client[method]('seat', data))));
-  expect(replies).toEqual([{ response: 1 }, { err: { code: 404 } }]);
-});
+    if (name !== 'field') Gateway.prototype[name] = sendAndConvert;
+    const client = new Gateway(options);
+    if (name === 'field') client[name] = sendAndConvert;
+    cleanUpAfterTest(() => client.close());
+    const replies = await Promise.all([false, true].map((data) => lastValueFrom(client[name]('seat', data))));
+    expect(replies).toEqual([{ response: 1 }, { err: { code: 404 } }]);
+  },
+);
