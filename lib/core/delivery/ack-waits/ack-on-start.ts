@@ -15,7 +15,7 @@ import type { TrackedEvent } from '../tracked-event.js';
 export class AckOnStart {
   private repliedAtMs = -Infinity;
   private minRoundTripMs: number | undefined;
-  /** When the first unanswered ping was sent. Arrivals do not reset it, since a connection can fail in one direction. */
+  /** When the first ping without a reply was sent. Arrivals do not reset it, since a connection can fail in one direction. */
   private silentSinceMs: number | undefined;
   private pingTimer: ClockTimer | undefined;
   /** The events whose ack is still buffered, in order. */
@@ -72,7 +72,7 @@ export class AckOnStart {
     if (this.silentSinceMs !== undefined) this.silentSinceMs = this.setup.clock.nowMs();
   }
 
-  /** Whether pings have gone unanswered for so long that an arrival may have been held up. */
+  /** Whether pings have had no reply for so long that an arrival may have been held up. */
   private isSilent(nowMs: number): boolean {
     return nowMs - (this.silentSinceMs ?? Infinity) >= pingIntervalMs * 2;
   }
