@@ -12,6 +12,7 @@ import { DriverHarness } from '../unit/drivers/stan/driver-harness.js';
 const attempts = 6;
 /** A new leader redelivers all pending events as part of its promotion, so this many prolong it. */
 const heldCount = 15_000;
+const batchSize = 500;
 const heldAckWaitMs = 10_000;
 
 describe.skipIf(findRealServer() === undefined)('a real cluster (needs npm run server:install)', () => {
@@ -47,7 +48,9 @@ async function subscribeDuringPromotion(topology: Topology, subject: string) {
   const held = fresh('held');
   const options = raw.stan.subscriptionOptions().setDeliverAllAvailable().setManualAckMode(true);
   const holder = raw.stan.subscribe(held, options.setAckWait(heldAckWaitMs).setMaxInFlight(heldCount));
-  await Promise.all(Array.from({ length: heldCount }, () => raw.publish(held, 'held')));
+  // In batches, since the raw client gives up on a publish that has waited for 30 s.
+  for (let sent = 0; sent < heldCount; sent += batchSize)
+    await Promise.all(Array.from({ length: batchSize }, () => raw.publish(held, 'held')));
   const harness = new DriverHarness(follower!.port, { clusterId, connectTimeoutMs: 10_000, pingIntervalMs: 60_000 });
   await harness.driver.connect();
   // Deliveries are replicated every second.

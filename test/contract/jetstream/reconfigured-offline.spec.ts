@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { createOperatorStream } from '../../support/operator-stream.js';
-import { startRealServer } from '../../support/real-server.js';
+import { natsServerMinor, startRealServer } from '../../support/real-server.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually } from '../../support/wait.js';
@@ -188,9 +188,10 @@ contract(
       await eventually(() => expect(seen).toEqual([...upTo(7), 2, 3, 7]), soon);
     });
 
-    it.each(['runs on', 'is stopped meanwhile', 'starts later'])(
+    it.for(['runs on', 'is stopped meanwhile', 'starts later'])(
       'handles new events after the stream lost events that were already delivered, if the service %s',
-      async (how) => {
+      async (how, { skip }) => {
+        skip(how === 'starts later' && natsServerMinor() < 14, 'nats-server before 2.14 may hide such a truncation');
         const server = await startRealServer({ kind: 'jetstream' });
         const broker = { url: server.url, clusterId: 'none', driver: jetstream() };
         const client = await startStanClient(broker, quickly);
