@@ -22,7 +22,10 @@ export function bindReplyHook(
   if (hasOwnMethod()) return (value) => value;
   // The fields of a subclass, such as arrow functions, do not exist until its constructor has run.
   let isSkipped: boolean | undefined;
-  return (value): unknown => ((isSkipped ??= hasOwnMethod()) ? value : getHook(client).call(client, value));
+  return (value) => {
+    isSkipped ??= hasOwnMethod();
+    return isSkipped ? value : getHook(client).call(client, value);
+  };
 }
 
 /** The names of the functions that an object has, or inherits from a prototype below `base`. */
