@@ -4,7 +4,7 @@ import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { useEventLoopTime } from '../support/event-loop-time.js';
 import { fresh } from '../support/fresh.js';
 import { settled } from '../support/fake-clock.js';
-import { latch } from '../support/wait.js';
+import { latch, quietFor } from '../support/wait.js';
 
 interface Versioned {
   readonly id: string;
@@ -174,6 +174,8 @@ contract('lanes', (t) => {
     const client = await t.client();
     await emitAll(client, subject, interleaveEvents(2, 5));
     await isRunning.wait();
+    // JetStream stores deliveries every 100 ms. A consumer that has lost all of them looks reset, so its events run again.
+    if (t.broker.features.nack) await quietFor(500);
     await t.broker.restart();
     await client.emitAsync(subject, { id: 'k0', version: 5 });
     mayEnd.open();
