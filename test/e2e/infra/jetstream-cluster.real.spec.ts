@@ -44,6 +44,9 @@ describe.skipIf(!findRealServer('jetstream'))('three servers with the configurat
       // The streams begin with one replica, as in a team's first deploy.
       const first = await start(jetstream());
       await first.client.emitAsync('reminder', 'in a month', { id: 'month', delayMs: 30 * 86_400_000 });
+      // nats-server 2.15.2 may never connect a source if its stream gains replicas within 200 ms of the source's creation.
+      await first.client.emitAsync('reminder', 'first', { delayMs: 100 });
+      await eventually(() => expect(seen.delayed).toContain('first'), patiently);
       await first.close();
       const { client, server, log } = await start(jetstream({ stream: { replicas: 3 }, existing: 'update' }));
       const nats = await connect({ servers: url.split(','), maxReconnectAttempts: -1 });
