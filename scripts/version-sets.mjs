@@ -95,7 +95,13 @@ function createStackSet(stack) {
   const installs = ['tarball', 'git'].flatMap((source) => ['--only', `newest-nest${nest}-npm-${source}`]);
   return {
     programs,
-    packages: { ...packages, npm, '@nats-io/transport-node': 'latest', '@nats-io/jetstream': 'latest' },
+    packages: {
+      ...packages,
+      npm,
+      // Its tests run only on this version of Nest, and it must load the same copy as they do.
+      '@nestjs/terminus': nest,
+      ...assignVersions(['@nats-io/transport-node', '@nats-io/jetstream'], () => 'latest'),
+    },
     tests: [...stackTests, 'test/unit/'],
     script: ['scripts/test-consumers.mjs', '--all', ...installs],
   };

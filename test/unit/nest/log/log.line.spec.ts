@@ -41,7 +41,7 @@ describe("a structured log line with Nest's own logger", () => {
   });
 
   it('has separate fields in JSON, next to a string message and the stack', ({ skip }) => {
-    skip(nestMajor < 11, 'JSON logs are new in Nest 11');
+    skip(nestMajor < 12, 'params in JSON logs are new in Nest 12');
     logTo(new ConsoleLogger({ json: true }), line);
     const { stack } = line;
     expect(JSON.parse(written)).toMatchObject({
@@ -53,7 +53,7 @@ describe("a structured log line with Nest's own logger", () => {
   });
 
   it('omits unknown fields', ({ skip }) => {
-    skip(nestMajor < 11, 'JSON logs are new in Nest 11');
+    skip(nestMajor < 12, 'params in JSON logs are new in Nest 12');
     logTo(new ConsoleLogger({ json: true }), {
       ...line,
       fields: { subject: 'a', traceId: undefined, delivery: undefined },
