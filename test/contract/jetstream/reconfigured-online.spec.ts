@@ -17,6 +17,8 @@ contract(
   'reconfiguration while a service runs',
   (t) => {
     const setUpStream = (config: object = {}) => createOperatorStream(t, config);
+    // Otherwise the service may recreate a deleted stream before the operator has given its subject to another one.
+    const neverCreating = { driver: jetstream({ streams: 'require' }) };
 
     it('drains the old stream, then reads from the stream that its subject was moved to', async () => {
       const { stream, subject, other, manager, seen, serve, publish } = await setUpStream();
@@ -45,7 +47,7 @@ contract(
     });
 
     it('does not handle events again if its stream is replaced by a copy', async () => {
-      const { stream, subject, manager, seen, serve, publish } = await setUpStream();
+      const { stream, subject, manager, seen, serve, publish } = await createOperatorStream(t, {}, neverCreating);
       await serve({ ...durableQueue('orders'), ackWaitMs: 1_000 });
       await publish(1, 2, 3);
       await eventually(() => expect(seen).toEqual([1, 2, 3]));
@@ -65,7 +67,7 @@ contract(
       const released = latch();
       const options = { ...durableQueue('orders'), ackMode: 'onDelivery', concurrency: 1, maxInFlight: 8 } as const;
       const listener = listenerFor(subject, options, (data) => released.promise.then(() => void seen.push(data)));
-      const { server } = await t.app({ controllers: [listener] });
+      const { server } = await t.app({ controllers: [listener], server: neverCreating });
       await publish(1, 2);
       await eventually(() => expect(server.load()).toMatchObject([{ running: 1, waiting: 1 }]));
       await manager.streams.delete(stream);
