@@ -98,8 +98,8 @@ function createStackSet(stack) {
     packages: {
       ...packages,
       npm,
-      // Its tests run only on this version of Nest, and it must load the same copy as they do.
-      '@nestjs/terminus': nest,
+      // Their tests run only on this version of Nest, and they must load the same copy as the tests.
+      ...assignVersions(['@nestjs/config', '@nestjs/mongoose', '@nestjs/terminus', '@nestjs/typeorm'], () => nest),
       ...assignVersions(['@nats-io/transport-node', '@nats-io/jetstream'], () => 'latest'),
     },
     tests: [...stackTests, 'test/unit/'],
