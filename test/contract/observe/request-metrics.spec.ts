@@ -21,8 +21,9 @@ contract('metrics of requests, in Prometheus and OpenTelemetry', (t) => {
     const { server } = await startResponder(t.broker, pattern, respond, { telemetry, drainTimeoutMs: 10 });
     const client = await t.client({ telemetry });
     measure({ server, client });
+    // These come first, since the short timeouts below leave no time to set up the client for requests.
+    await Promise.allSettled(['fine', 'fine', 'sold out', 'bug'].map((kind) => client.sendAsync(subject, kind)));
     await Promise.allSettled([
-      ...['fine', 'fine', 'sold out', 'bug'].map((kind) => client.sendAsync(subject, kind)),
       client.sendAsync(subject, 'hang', { timeoutMs: 50 }),
       firstValueFrom(client.send(subject, 'hang').pipe(timeout(50))),
       client.sendAsync(unserved, 1, { timeoutMs: t.broker.features.sessions ? 50 : 5_000 }),

@@ -11,7 +11,7 @@ function terminal(isTTY: boolean) {
     clearLine: () => true,
     moveCursor: () => true,
   });
-  return { stream, text: () => String(stream.read() ?? '') };
+  return { stream, text: () => String(stream.read(stream.readableLength) ?? '') };
 }
 
 describe('Progress', () => {
