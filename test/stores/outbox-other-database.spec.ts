@@ -8,6 +8,7 @@ import { cleanUpAfterTest } from '../support/cleanup.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { createLibraries } from '../support/postgres/adapters.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
+import { isSlowHashWarning } from '../support/stan-app.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 
 const event = {
@@ -21,7 +22,9 @@ let warnings: unknown[];
 
 beforeEach(() => {
   warnings = [];
-  const spy = vi.spyOn(Logger.prototype, 'warn').mockImplementation((text) => void warnings.push(text));
+  const spy = vi.spyOn(Logger.prototype, 'warn').mockImplementation((text) => {
+    if (!isSlowHashWarning(text)) warnings.push(text);
+  });
   return () => spy.mockRestore();
 });
 

@@ -116,8 +116,7 @@ export function collectingLogger(): CollectingLogger {
     lines,
     log: keep('log'),
     warn: (message: unknown, ...rest: unknown[]) => {
-      // Nest 10.4 warns if it takes over 10 ms to hash a module, which depends on the machine's load.
-      if (rest.at(-1) !== 'ModuleTokenFactory') keep('warn')(message, ...rest);
+      if (!isSlowHashWarning(message)) keep('warn')(message, ...rest);
     },
     error: keep('error'),
     debug: keep('debug'),
@@ -126,6 +125,11 @@ export function collectingLogger(): CollectingLogger {
     describe: (title) =>
       [`--- log of ${title}`, ...lines.map(({ level, text }) => `${level.padEnd(7)} ${text}`), '---'].join('\n'),
   };
+}
+
+/** Nest 10.4 warns if it takes over 10 ms to hash a module, which depends on the machine's load. */
+export function isSlowHashWarning(text: unknown): boolean {
+  return typeof text === 'string' && /is taking \S+ to serialize/.test(text);
 }
 
 function asText(value: unknown): string {
