@@ -12,7 +12,7 @@ import { cleanUpAfterTest } from '../support/cleanup.js';
 import type { Contract } from '../support/contract.js';
 import { contract, emitAll, listenerFor, Recorder } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { nestMajor } from '../support/nest-version.js';
+import { hasProcessingHooks, nestMajor } from '../support/nest-version.js';
 import { collectingLogger, moduleOf } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 
@@ -145,7 +145,7 @@ contract('Nest integration', (t) => {
   });
 
   it('calls the processing hooks once per event, and the end hook after the handler has finished', async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const subject = fresh('orders');
     const calls: string[] = [];
     const { server } = await t.app({

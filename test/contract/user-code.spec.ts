@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 import { contract, listenerFor, Recorder } from '../support/contract.js';
 import { useEventLoopTime } from '../support/event-loop-time.js';
 import { fresh } from '../support/fresh.js';
-import { nestMajor } from '../support/nest-version.js';
+import { hasProcessingHooks } from '../support/nest-version.js';
 import { latch } from '../support/wait.js';
 
 const group = (name: string) => ({ queueGroup: name, durableName: name, startAt: 'first', ackWaitMs: 1_000 }) as const;
@@ -126,7 +126,7 @@ contract('unusual user code', (t) => {
   });
 
   it("a throwing end hook does not change the event's outcome", async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const subject = fresh('hook');
     const recorder = new Recorder();
     const { server } = await t.app({

@@ -1,3 +1,4 @@
+import { Server } from '@nestjs/microservices';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { versionAbove } from '../../lib/core/errors/installed-version.js';
@@ -7,3 +8,6 @@ const installed = createRequire(join(process.env['TEST_DEPENDENCIES'] ?? import.
 
 /** The major version of Nest in this run, which scripts/test-versions.mjs may have replaced. */
 export const nestMajor = Number.parseInt(versionAbove(dirname(installed.resolve(name)), name)!, 10);
+
+/** They are missing in Nest 10 and 11.0. */
+export const hasProcessingHooks = 'setOnProcessingStartHook' in Server.prototype;

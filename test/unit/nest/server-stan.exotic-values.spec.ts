@@ -10,7 +10,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { exoticValues } from '../../support/exotic-values.js';
 import { settled } from '../../support/fake-clock.js';
 import { FakeDriver } from '../../support/fake-driver.js';
-import { nestMajor } from '../../support/nest-version.js';
+import { hasProcessingHooks } from '../../support/nest-version.js';
 
 const values = Object.entries(exoticValues);
 /** Other user code throws into the same error helpers as a handler, so one value per kind of inspection is enough. */
@@ -111,7 +111,7 @@ describe.each(hardestValues)('%s', (_name, make) => {
   const rejecting = async (): Promise<never> => raise(make());
 
   it('thrown by a listener, a hook, the logger or retryOn does not affect the event', async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const log = (): void => raise(make());
     Logger.overrideLogger({ log, warn: log, error: log, debug: log });
     const { server, listen, deliver } = await serve((data) => (data === 1 ? raise(make()) : undefined), {
@@ -134,7 +134,7 @@ describe.each(hardestValues)('%s', (_name, make) => {
   });
 
   it('thrown by a start hook before it starts the handler still lets the handler run', async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const { server, listen, deliver } = await serve(() => undefined);
     server.setOnProcessingStartHook(() => raise(make()));
     await listen();

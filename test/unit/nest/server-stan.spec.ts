@@ -16,7 +16,7 @@ import type { HandlerErrorEvent, StanServerOptions, StanStatus } from '../../../
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { settled } from '../../support/fake-clock.js';
-import { nestMajor } from '../../support/nest-version.js';
+import { hasProcessingHooks } from '../../support/nest-version.js';
 
 const lines: string[] = [];
 const collect =
@@ -124,7 +124,7 @@ describe('a handler that throws a non-Error', () => {
 
 describe('processing hooks', () => {
   it('may start the handler later; the event is acked only after it', async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const { server, driver } = makeServer();
     let ran = false;
     let start: (() => unknown) | undefined;
@@ -147,7 +147,7 @@ describe('processing hooks', () => {
   });
 
   it('that start a handler without awaiting it do not see its failure', async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',
@@ -166,7 +166,7 @@ describe('processing hooks', () => {
   });
 
   it('that reject together with the handler leave the event unacked, with no other effect', async ({ skip }) => {
-    skip(nestMajor < 11, 'Nest 10 has no processing hooks');
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const { server, driver } = makeServer();
     server.addHandler(
       'ticket:created',
