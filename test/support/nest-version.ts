@@ -6,8 +6,9 @@ import { versionAbove } from '../../lib/core/errors/installed-version.js';
 const name = '@nestjs/microservices';
 const installed = createRequire(join(process.env['TEST_DEPENDENCIES'] ?? import.meta.dirname, 'package.json'));
 
-/** The major version of Nest in this run, which scripts/test-versions.mjs may have replaced. */
-export const nestMajor = Number.parseInt(versionAbove(dirname(installed.resolve(name)), name)!, 10);
+/** The version of Nest in this run, which scripts/test-versions.mjs may have replaced. */
+export const nestVersion = versionAbove(dirname(installed.resolve(name)), name)!;
+export const nestMajor = Number.parseInt(nestVersion, 10);
 
 /** They are missing in Nest 10 and 11.0. */
 export const hasProcessingHooks = 'setOnProcessingStartHook' in Server.prototype;

@@ -7,7 +7,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../../../lib/core/util/clock.js';
 import { brokers } from '../../../support/brokers.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
-import { nestMajor } from '../../../support/nest-version.js';
+import { nestMajor, nestVersion } from '../../../support/nest-version.js';
 import { collectingLogger, moduleOf, startStanClient } from '../../../support/stan-app.js';
 import { eventually } from '../../../support/wait.js';
 
@@ -92,7 +92,8 @@ describe('an app with forRoot()', () => {
   it.for(rows)(
     'handles a message once, advises or stays quiet after %s %j',
     async ([main, options, cells], { skip }) => {
-      skip(main === 'createMicroservice(module)' && nestMajor < 11, 'Nest 10 has no useFactory for a microservice');
+      const ignoresFactory = nestMajor < 11 || nestVersion === '11.0.0';
+      skip(main === 'createMicroservice(module)' && ignoresFactory, 'this Nest takes no strategy from useFactory');
       const { app, broker, runs, warnings } = await startApp(main, columns, options);
       const names = Object.keys(columns);
       const expected = Object.fromEntries(names.map((name, index) => [name, cells[index]]));
