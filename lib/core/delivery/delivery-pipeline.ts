@@ -111,8 +111,8 @@ export class DeliveryPipeline {
   /** A message renews the delivery of an event that is here, is skipped as handled, or begins a delivery. */
   private admit(message: DriverMessage): void {
     const { duplicates, table } = this;
-    const isAcked = acksOnArrival(this.setup.options);
-    const known = isAcked ? undefined : table.find(message);
+    const isAckedOnArrival = acksOnArrival(this.setup.options);
+    const known = isAckedOnArrival ? undefined : table.find(message);
     if (known?.isHere === true && known.source.kind === 'delivered') {
       const reason = known.state === 'running' ? 'running' : 'waiting';
       duplicates.arrived(message, known.isSettled());
@@ -128,9 +128,9 @@ export class DeliveryPipeline {
     const isHandled = duplicates.isHandled(message);
     duplicates.arrived(message, isHandled);
     if (isHandled) {
-      if (!isAcked) message.ack();
+      if (!isAckedOnArrival) message.ack();
       this.skip(message, 'handled');
-    } else if (isAcked) {
+    } else if (isAckedOnArrival) {
       duplicates.settled(message);
       this.acceptFrom(message, ackedOnArrival);
     } else {

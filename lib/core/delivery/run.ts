@@ -144,7 +144,7 @@ export class Run implements HandlerDelivery {
 
   /**
    * A handler that returns after an abort may have skipped work, if it has read the signal. Its run succeeds if it has
-   * acked since the abort, and fails if it was abandoned. Otherwise:
+   * acked since the abort, and fails if it was abandoned. Otherwise ("reported" means `reportLateReturn()`):
    *
    * | aborted by                              | signal read        | signal not read    |
    * | --------------------------------------- | ------------------ | ------------------ |
@@ -266,7 +266,7 @@ export interface RunHost {
 
 const noErrors: readonly unknown[] = [];
 
-/** The view of a run that the handler and its context get. */
+/** The view of a run that the handler and its context get. Its name is part of `StanContext`'s declaration. */
 export interface HandlerDelivery {
   readonly message: Omit<DriverMessage, 'ack'>;
   /** Headers returned by the deserializer. */

@@ -152,6 +152,7 @@ export class Runner implements RunHost {
     );
   }
 
+  /** The outcome is `'skipped'` if a gate did not call the handler, and `'left'` if a replay must stay unacked. */
   private readonly succeed = (run: Run, outcome: unknown): void => {
     const { event } = run;
     const sinceMs = this.watched.size > 0 ? this.watched.get(run) : undefined;

@@ -6,7 +6,7 @@ import type { PendingMessage, Source } from './sources.js';
 
 /**
  * What a handler knows about one event, across its deliveries. A message that arrives again while the event is here
- * renews its delivery; there is never a second one. CONTRIBUTING.md has a diagram of the states.
+ * renews its delivery, so deliveries never overlap. CONTRIBUTING.md has a diagram of the states.
  *
  * A delivery begins when the event is admitted, and lasts until `endDelivery()`; the server also counts each renewal as one.
  * A run is one start by the scheduler, which calls the handler once unless a gate skips or repeats the call. A try is the
@@ -252,7 +252,8 @@ export class TrackedEvent implements PendingMessage {
       this.state = 'done';
       this.message = message;
     }
-    this.owner.onAcked(this, this.message.ack());
+    const isSent = this.message.ack();
+    this.owner.onAcked(this, isSent);
   }
 }
 

@@ -151,7 +151,7 @@ export class ConsumerBinding {
     return this.followed.arrived(message);
   }
 
-  isSetBack(message: JetStreamMessage): boolean {
+  isWantedAgain(message: JetStreamMessage): boolean {
     return this.followed.isWantedAgain(message);
   }
 
@@ -247,7 +247,7 @@ export class ConsumerBinding {
     const isFirst = this.stream === undefined;
     const isReading = this.subscription.requests.isOpen();
     this.idleChecks.requireFullCheck();
-    const lookup = await followed.find();
+    const lookup = await followed.reconcile();
     const { stream, consumer: found } = lookup;
     if (!isReading && found !== undefined) this.checkTakeover(found);
     let newStart: NewStart | undefined;

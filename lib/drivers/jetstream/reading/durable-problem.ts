@@ -25,7 +25,7 @@ export async function findDurableProblem(
     hasExternalConsumers: true,
     onWarning: () => undefined,
   });
-  const { consumer } = await followed.find().finally(() => followed.clearProblem());
+  const { consumer } = await followed.reconcile().finally(() => followed.clearProblem());
   if (consumer === undefined)
     return consumers === 'require' ? `consumers: 'require' does not create its consumer "${name}"` : undefined;
 

@@ -43,11 +43,11 @@ interface ReadTarget {
   readonly isInterim?: boolean | undefined;
 }
 
-/** The result of `find()`, which `findStart()` and `follow()` take. */
+/** The result of `reconcile()`, which `findStart()` and `follow()` take. */
 interface Lookup extends ReadTarget {
   /** How the stream has changed since it was last followed; `undefined` if it has not. */
   readonly change: StreamChange | undefined;
-  /** `find()` has deleted the consumer. */
+  /** `reconcile()` has deleted the consumer. */
   readonly hasDeleted?: boolean;
 }
 
@@ -85,7 +85,7 @@ const blockedMoveMs = 15_000;
 /**
  * Decides where a subscription reads, while operators move its subject between streams and delete, recreate or restore
  * streams and consumers. Each check has three steps:
- * 1. `find()` selects the stream, and deletes its consumer if {@link findSkipEvidence} says so twice.
+ * 1. `reconcile()` selects the stream, and deletes its consumer if {@link findSkipEvidence} says so twice.
  * 2. If there is no consumer, the caller creates one at `findStart()`.
  * 3. `follow()` records both in the {@link StreamPosition}, with which the next check compares.
  */
@@ -148,7 +148,7 @@ export class FollowedStream {
    * Finds the stream to read from, and its consumer if that is usable. This is the stream with the subject, or the
    * previous one while its consumer still has events or no stream has the subject. Rejects with a `JetStreamApiError`.
    */
-  async find(): Promise<Lookup> {
+  async reconcile(): Promise<Lookup> {
     for (let isRecheck = false; ; isRecheck = true) {
       if (isRecheck) await pauseFor(this.host.clock, recheckMs);
       const lookup = await this.lookUp();
@@ -187,7 +187,7 @@ export class FollowedStream {
       outdated,
       position,
       isDrained: this.state === 'drained',
-      leftAt: drained !== undefined && existedAt(drained.stream, stream) ? drained.sentTo : undefined,
+      leftAtSequence: drained !== undefined && existedAt(drained.stream, stream) ? drained.sentTo : undefined,
       subscribedAtMs: this.subscribedAtMs,
     };
     const warning = { reason: describeReason(replacement), advice: describeAdvice(replacement) };

@@ -29,7 +29,7 @@ export interface MessageOrigin {
   /** Whether this member is pinned, and the event may be pending on the server without being here. Never rejects. */
   mayBeRedelivered(sequence: number): Promise<boolean>;
   /** Whether a handled event is delivered as new because the consumer was reset to an earlier position. */
-  isSetBack(message: JetStreamMessage): boolean;
+  isWantedAgain(message: JetStreamMessage): boolean;
   /** Parses a command with the client, and returns the client's message. */
   readNative(command: Uint8Array): NatsMessage | undefined;
 }
@@ -141,7 +141,7 @@ export class JetStreamMessage implements DriverMessage {
   }
 
   isWantedAgain(): boolean {
-    return this.origin.isSetBack(this);
+    return this.origin.isWantedAgain(this);
   }
 
   retryAfter(ms: number): boolean {

@@ -24,7 +24,7 @@ export interface Replacement {
   /** The subject has moved, and every event in the previous stream is handled. */
   readonly isDrained: boolean;
   /** If the subject has returned to `stream`, the last sequence that was delivered before it left. */
-  readonly leftAt: number | undefined;
+  readonly leftAtSequence: number | undefined;
   /** By the server's clock. */
   readonly subscribedAtMs: number;
 }
@@ -34,13 +34,13 @@ const clockSkewMs = 5_000;
 
 /** Where the new consumer starts. Rejects with a `JetStreamApiError`. */
 export async function findReplacementStart(replacement: Replacement): Promise<StartAt> {
-  const { request, stream, change, outdated, position, leftAt } = replacement;
+  const { request, stream, change, outdated, position, leftAtSequence } = replacement;
   // A work queue has deleted the handled events, and the server accepts no other start position.
   if (stream.config.retention === 'workqueue') return 'first';
   if (request.durableName === undefined) return getStartWithoutDurable(replacement);
   if (outdated !== undefined || change?.kind === 'restored') return { sequence: await findStartAfterLoss(replacement) };
   if (change === undefined) return { sequence: (await findHandledTo(replacement)) + 1 };
-  if (leftAt !== undefined) return { sequence: leftAt + 1 };
+  if (leftAtSequence !== undefined) return { sequence: leftAtSequence + 1 };
   const { sequence, timestampNs } = position.handledTo;
   if (await hasCopies(replacement)) return { sequence: await findStartAfterCopies(replacement, sequence) };
   // Sequences restart at 1 in the new stream, so the position is a time.

@@ -136,7 +136,7 @@ export class StreamPosition {
   ): void {
     const { delivered } = consumer;
     const continuesPrevious = isCreatedHere || (isSameStream && this.isContinuation(consumer));
-    // The response of a consumer that is being read may be older than its last delivery, so it shows no setback.
+    // While a consumer is read, its info may predate its last delivery, so a lower sequence does not prove a reset.
     const isBehindPosition = delivered.stream_seq < this.last.sequence && (isCreatedHere || !isReading);
     if (!continuesPrevious) this.duplicatesUpTo = 0;
     else if (isBehindPosition) this.duplicatesUpTo = Math.max(this.last.sequence, this.duplicatesUpTo);

@@ -54,7 +54,7 @@ async function follow(first = toConsumer(50), { isBound = true } = {}) {
     reconnector: { problems: { clear: () => undefined } },
   };
   const followed = new FollowedStream({ subject: 'order', durableName: 'mail' } as never, 'mail', host as never);
-  const find = async () => (await Promise.all([followed.find(), settled().then(() => clock.advance(5_000))]))[0];
+  const find = async () => (await Promise.all([followed.reconcile(), settled().then(() => clock.advance(5_000))]))[0];
   if (isBound) followed.follow(await find(), first as never, { isCreatedHere: false, isReading: false });
   await settled();
   return { server, followed, find };
