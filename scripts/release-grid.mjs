@@ -5,17 +5,17 @@
 //   --baseline FOLDER   a built checkout; by default the last release is built from the git history
 //   --candidate FOLDER  a built checkout; by default this one, after `npm run build`
 //   --only REGEXP       selects cells by name, such as '^stan / backlog'
-//   --accept REGEXP     ignores the differences that match, such as an intended new warning
+//   --accept REGEXP     accepts the differences that match, besides the intended figures in compare.mjs
 //   --verbose           also prints what is better
 import { execFileSync, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { listCells } from './release-grid/cells.mjs';
-import { findRegressions } from './release-grid/compare.mjs';
+import { findRegressions, isIntended } from './release-grid/compare.mjs';
 import { compareDatabaseObjects, databaseCell } from './release-grid/database-objects.mjs';
 import { findLastRelease } from './release-grid/last-release.mjs';
 
@@ -47,7 +47,9 @@ async function main() {
   const baseline = resolveBuilt(values.baseline ?? buildLastRelease());
   const [before, after] = await Promise.all([baseline, candidate].map((each) => measure(each, candidate, values.only)));
 
+  const { version } = JSON.parse(readFileSync(join(baseline, 'package.json'), 'utf8'));
   let worseCount = 0;
+  let acceptedCount = 0;
   let betterCount = 0;
   for (const { name } of cells) {
     const isAccepted = ({ what }) => values.accept.some((pattern) => new RegExp(pattern).test(`${name}: ${what}`));
@@ -55,14 +57,20 @@ async function main() {
       name === databaseCell
         ? [await compareDatabaseObjects(baseline, candidate), []]
         : [findRegressions(before[name], after[name]), findRegressions(after[name], before[name])];
-    const worse = regressions.filter((regression) => !isAccepted(regression));
-    for (const { what, from, to } of worse) console.log(`WORSE  ${name}: ${what}: ${from} -> ${to}`);
+    const worse = regressions.filter((regression) => !isAccepted(regression) && !isIntended(version, name, regression));
+    for (const regression of regressions) {
+      const { what, from, to } = regression;
+      console.log(
+        `${worse.includes(regression) ? 'WORSE ' : 'worse, but accepted:'} ${name}: ${what}: ${from} -> ${to}`,
+      );
+    }
     if (values.verbose)
       for (const { what, from, to } of better) console.log(`better ${name}: ${what}: ${to} -> ${from}`);
     if (worse.length > 0) worseCount += 1;
+    else if (regressions.length > 0) acceptedCount += 1;
     else if (better.length > 0) betterCount += 1;
   }
-  console.log(`${cells.length} cells: ${worseCount} worse, ${betterCount} better`);
+  console.log(`${cells.length} cells: ${worseCount} worse, ${acceptedCount} worse but accepted, ${betterCount} better`);
   return worseCount === 0 ? 0 : 1;
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { findRegressions } from '../../../scripts/release-grid/compare.mjs';
+import { findRegressions, isIntended } from '../../../scripts/release-grid/compare.mjs';
 import { findLastRelease } from '../../../scripts/release-grid/last-release.mjs';
 
 const baseline = {
@@ -33,6 +33,16 @@ it.each([
 it('the release grid allows a reworded warning and small shifts of time and traffic', () => {
   const shifted = { ...baseline, finishedAfterMs: 33_000, idleBytes: 2_100, warnings: ['too slow'] };
   expect(findRegressions(baseline, shifted)).toEqual([]);
+});
+
+it('the release grid accepts an intended figure only for its baseline and cell, and up to its limit', () => {
+  const cell = 'jetstream / restart with latency / onDelivery and three lanes / no timeout';
+  const regression = { what: 'idleBytes', to: 15_100 };
+  expect(isIntended('0.7.0', cell, regression)).toBe(true);
+  expect(isIntended('1.0.0-rc.1', cell, regression)).toBe(false);
+  expect(isIntended('0.7.0', cell.replace('jetstream', 'stan'), regression)).toBe(false);
+  expect(isIntended('0.7.0', cell, { ...regression, to: 20_000 })).toBe(false);
+  expect(isIntended('0.7.0', cell, { what: 'repeatedRuns', to: 1 })).toBe(false);
 });
 
 it('the last release is found by its tag, or else by the subject of its commit', () => {
