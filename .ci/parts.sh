@@ -10,7 +10,7 @@ part_stack-newest() { run tests node scripts/test-versions.mjs stack-newest; }
 part_peers() { run tests node scripts/test-versions.mjs 'peers-.*'; }
 part_libraries() { run tests node scripts/test-versions.mjs 'libraries-.*'; }
 
-part_embedded() { run tests npx vitest run --project contract-embedded-jetstream --project faults; }
+part_embedded() { run tests npx vitest run --project contract --project contract-embedded-jetstream --project faults; }
 part_sql-store() { run tests env TEST_STORE=sql npx vitest run --project contract-real; }
 part_sql-store-faults() { run tests env TEST_STORE=sql npx vitest run --project faults-real; }
 
