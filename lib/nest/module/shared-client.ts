@@ -1,35 +1,46 @@
 import type { InjectionToken } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
+import { identity } from 'rxjs';
 
 import { optionSources } from '../../core/options/connection.js';
+import { isObject } from '../../core/options/rules.js';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
 
 /**
- * An app on Nest 10 may repeat a registration, and expects one client. So this returns the client of an earlier
- * registration with the same name if Nest takes both for one and their options are equal, or if STAN would reject a
- * second session with that id.
+ * An app on Nest 10 may repeat a registration, and expects one client. So registrations that Nest takes for one share a
+ * client if their options are equal apart from functions, or if STAN would reject a second session with that id.
  */
 export function shareClient(app: ModulesContainer, registration: Registration): ClientStan {
   const { token, mergeKey, options, client } = registration;
   const all = registrationsByApp.get(app) ?? [];
-  const earlier = all.filter((other) => other.token === token);
-  const equal = earlier.find((other) => other.mergeKey === mergeKey && areEqual(other.options, options));
-  const shared = equal ?? earlier.find((other) => isSameStanSession(other.client, client));
+  const earlier = all.filter((other) => other.token === token && other.mergeKey === mergeKey);
+  const shared =
+    earlier.find((other) => areEqual(other.options, options, omitFunctions)) ??
+    earlier.find((other) => isSameStanSession(other.client, client));
   if (shared === undefined) registrationsByApp.set(app, [...all, registration]);
-  else if (equal === undefined)
+  else if (!areEqual(shared.options, options, identity))
     new SafeLogger(ClientStan.name).warn(
-      `two registrations of StanModule have the client id "${client.clientConnector.options.connection.clientId}", so ` +
-        'both get one client, with the options of the first; register it once, or give each its own clientId',
+      `two registrations of StanModule get one client, "${shared.client.clientConnector.options.connection.clientId}", ` +
+        'with the options of the first; register it once, or give each its own clientId',
     );
   return (shared ?? registration).client;
 }
 
+/** Stands in for the options that Nest 10 cannot compare by their JSON. */
+export function listHiddenOptions(options: Record<string, unknown>): unknown[] {
+  const { useFactory, useClass, useExisting, contract, requests, driver, clientId } = options;
+  return [
+    [useFactory, useClass, useExisting, contract, requests].flat().map(getObjectId),
+    [driver, clientId].map((option) => optionSources.get(option as object)),
+  ];
+}
+
 interface Registration {
   readonly token: InjectionToken;
-  readonly mergeKey: object | undefined;
+  readonly mergeKey: object;
   readonly options: StanClientOptions;
   /** Not connected yet. */
   readonly client: ClientStan;
@@ -37,14 +48,32 @@ interface Registration {
 
 const registrationsByApp = new WeakMap<ModulesContainer, readonly Registration[]>();
 
-function areEqual(first: StanClientOptions, second: StanClientOptions): boolean {
-  const toComparable = ({ clientId, driver, ...rest }: StanClientOptions): unknown[] => [
-    rest,
-    optionSources.get(driver as object) ?? driver,
+const objectIds = new WeakMap<object, number>();
+let objectCount = 0;
+
+function getObjectId(value: unknown): number | undefined {
+  if (typeof value !== 'function' && !isObject(value)) return undefined;
+  if (!objectIds.has(value)) objectIds.set(value, (objectCount += 1));
+  return objectIds.get(value);
+}
+
+function areEqual(first: StanClientOptions, second: StanClientOptions, prepare: (value: unknown) => unknown): boolean {
+  const toComparable = ({ clientId, driver, contract, requests, ...rest }: StanClientOptions): unknown[] => [
+    contract,
+    requests,
+    prepare(rest),
+    prepare(optionSources.get(driver as object)) ?? driver,
     // An inline function is a new object each time, and the id does not decide where events go.
     typeof clientId === 'function' ? (optionSources.get(clientId) ?? Function) : clientId,
   ];
   return isDeepStrictEqual(toComparable(first), toComparable(second));
+}
+
+/** The depth covers groups such as `connection.tls`, and ends a cycle. */
+function omitFunctions(value: unknown, depth = 3): unknown {
+  if (typeof value === 'function') return Function;
+  if (depth === 0 || !isObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, omitFunctions(each, depth - 1)]));
 }
 
 function isSameStanSession(first: ClientStan, second: ClientStan): boolean {

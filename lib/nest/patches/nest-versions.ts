@@ -108,16 +108,23 @@ export function keepDistinct(module: DynamicModule): DynamicModule {
 }
 
 /**
- * Like `keepDistinct()`, but Nest still merges the app's own dynamic modules that import this one, whose controllers and
- * providers would otherwise exist twice. Nest serializes a copy of a module, so it calls `toJSON()` only for an import.
- * The module imports a `MergeKeyModule`, which Nest merges in its place.
+ * Keeps registrations apart on Nest 10 if their `hidden` details differ. A module that the app extends or imports is still
+ * merged, since the app's controllers and providers would otherwise exist twice. The result imports a `MergeKeyModule`,
+ * which Nest merges regardless of the details.
  */
-export function keepOnlyItselfDistinct(module: DynamicModule): DynamicModule {
+export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): DynamicModule {
   if (!isNest10()) return module;
   const providers = [{ provide: mergeKeyToken, useFactory: () => ({}) }];
   const mergeKey = { module: MergeKeyModule, providers, exports: [mergeKeyToken], registration: module };
-  const distinct = keepDistinct({ ...module, imports: [...(module.imports ?? []), mergeKey] });
-  return Object.defineProperty(distinct, 'toJSON', { value: () => module });
+  const providerCount = module.providers?.length;
+  function toJSON(this: Partial<DynamicModule>): object {
+    // Nest serializes a module without its class, and the modules that it imports with theirs.
+    const isImport = this.module !== undefined;
+    const isExtended = this.providers?.length !== providerCount || this.controllers !== undefined;
+    return { ...this, toJSON: undefined, hidden: isImport || isExtended ? undefined : hidden };
+  }
+  const distinct = { ...module, imports: [...(module.imports ?? []), mergeKey], toJSON };
+  return distinct;
 }
 
 /** Provides the same object to all registrations that Nest 10 takes for one. */

@@ -1,7 +1,8 @@
 /* Behaviour that needs extra code on Nest 10. scripts/test-versions.mjs runs this file on that version. */
-import { Controller, ValidationPipe } from '@nestjs/common';
+import { Controller, Module, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
 import { HttpAdapterHost, NestFactory } from '@nestjs/core';
+import { Test } from '@nestjs/testing';
 import { ClientStan, defineEvents, StanEventPattern, StanModule, startService, uniqueClientId } from 'nestjs-stan';
 import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
@@ -107,11 +108,21 @@ describe('two registrations', () => {
 
   it.each([
     ['jetstream()', () => ({ clientId: 'orders', driver: jetstream({ stream: { replicas: 3 } }) })],
+    ['an inline serializer', () => ({ clientId: 'orders', driver: jetstream(), serializer: createSerializer() })],
+    ['an inline streamName', () => ({ clientId: 'orders', driver: jetstream({ streamName: (subject) => subject }) })],
     ['uniqueClientId()', () => ({ ...fixed, clientId: uniqueClientId('orders') })],
     ['an inline function for the id', () => ({ ...fixed, clientId: () => `orders-${randomUUID()}` })],
   ])('share a client only on Nest 10 if they repeat %s', async (_, createOptions) => {
     const { clients } = await injectClients([registerAsync(createOptions()), registerAsync(createOptions())]);
     expect(new Set(clients).size).toBe(nestMajor < 11 ? 1 : 2);
+  });
+
+  it.each([
+    ['accounts', (user) => ({ connection: { user, pass: user } })],
+    ['domains', (domain) => ({ driver: jetstream({ domain }) })],
+  ])('of register() keep their own clients with one id in two %s', async (_, createOptions) => {
+    const modules = ['east', 'west'].map((name) => StanModule.register({ ...fixed, ...createOptions(name) }));
+    expect(new Set((await injectClients(modules)).clients).size).toBe(2);
   });
 
   it('keep their own clients if uniqueClientId() has two prefixes', async () => {
@@ -147,11 +158,31 @@ describe('two registrations', () => {
     }
   });
 
-  it("do not keep Nest 10 from merging the app's own modules that import them", async () => {
-    const [module, useFactory] = [moduleOf({}), vi.fn(() => ({}))];
-    const wrap = () => ({ module, imports: [registerAsync(fixed)], providers: [{ provide: 'own', useFactory }] });
-    await createApp({ imports: [wrap(), wrap()] });
+  const module = moduleOf({});
+
+  it.each([
+    ['import them', (stan, own) => ({ module, imports: [stan], providers: [own] })],
+    ['import a copy', (stan, own) => ({ module, imports: [{ ...stan, global: true }], providers: [own] })],
+    ['extend a copy', (stan, own) => ({ ...stan, providers: [...stan.providers, own] })],
+  ])("do not keep Nest 10 from merging the app's own modules that %s", async (_, wrap) => {
+    const own = { provide: 'own', useFactory: vi.fn(() => ({})) };
+    await createApp({ imports: [wrap(registerAsync(fixed), own), wrap(registerAsync(fixed), own)] });
+    expect(own.useFactory).toHaveBeenCalledTimes(nestMajor < 11 ? 1 : 2);
+  });
+
+  it('of a subclass are one module on Nest 10', async () => {
+    const useFactory = vi.fn(() => ({}));
+    @Module({ providers: [{ provide: 'own', useFactory }] })
+    class EventsModule extends StanModule {}
+    await createApp({ imports: [1, 2].map(() => EventsModule.registerAsync({ useFactory: () => fixed })) });
     expect(useFactory).toHaveBeenCalledTimes(nestMajor < 11 ? 1 : 2);
+  });
+
+  it('with equal options get one mock on Nest 10', async () => {
+    const factory = vi.fn(() => ({}));
+    const imports = [1, 2].map(() => StanModule.register({ ...fixed, contract, driver: jetstream() }));
+    await Test.createTestingModule({ imports }).overrideProvider(ClientStan).useFactory({ factory }).compile();
+    expect(factory).toHaveBeenCalledTimes(nestMajor < 11 ? 1 : 2);
   });
 });
 
