@@ -13,6 +13,8 @@ export class PendingEncodings {
   private readonly idle = new IdleSignal(() => this.pending.size === 0);
   private cancelTimer: (() => void) | undefined;
   private pendingBytes = 0;
+  /** What has become of the encodings since the publish buffer was last full. */
+  private backlog: 'pending' | 'finished' | 'timedOut' = 'finished';
 
   constructor(private readonly clock: Clock) {}
 
@@ -42,6 +44,14 @@ export class PendingEncodings {
       (encoded) => finish(() => on.encoded(encoded), encoded.length),
       (error: unknown) => finish(() => on.failed(error), 0),
     );
+  }
+
+  /** Call it when the publish buffer is full. Returns false if the serializer may be stalled, which is an outage. */
+  recordOverflow(): boolean {
+    if (this.pending.size === 0) return true;
+    const hasFinished = this.backlog === 'finished';
+    this.backlog = 'pending';
+    return hasFinished;
   }
 
   /** Resolves once no encoding is pending. */
@@ -77,6 +87,7 @@ export class PendingEncodings {
     for (const item of [...this.pending]) {
       if (item.deadline > now) break;
       this.remove(item);
+      this.backlog = 'timedOut';
       item.on.expired();
     }
     const [oldest] = this.pending;
@@ -91,6 +102,7 @@ export class PendingEncodings {
 
   private notifyIfEmpty(): void {
     if (this.pending.size > 0) return;
+    if (this.backlog === 'pending') this.backlog = 'finished';
     this.cancelTimer?.();
     this.cancelTimer = undefined;
     this.idle.check();

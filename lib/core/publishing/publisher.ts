@@ -234,7 +234,7 @@ export class Publisher {
       // Nothing else handles its rejection.
       if (isPromise(bytes)) bytes.catch(() => undefined);
       const error = new PublishBufferFullError(pendingBytes, maxPendingPublishBytes);
-      ledger()?.identifyBacklog(error);
+      if (this.encodings.recordOverflow()) ledger()?.identifyBacklog(error);
       queueMicrotask(() => outcome.settle(error, undefined));
       return;
     }

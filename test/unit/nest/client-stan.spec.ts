@@ -16,6 +16,7 @@ import {
 } from 'nestjs-stan';
 import { firstValueFrom, lastValueFrom, map, toArray } from 'rxjs';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { findBacklogId } from '../../../lib/core/delivery/failures/outage-errors.js';
 import type { PublishErrorEvent } from '../../../lib/nest/listeners/client-events.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import type { FakeDriverOptions } from '../../support/fake-driver.js';
@@ -51,6 +52,26 @@ beforeEach(() => {
   (logger.lines as unknown[]).length = 0;
 });
 afterEach(() => Logger.overrideLogger(false));
+
+describe('a second burst that overflows the publish buffer in an async serializer', () => {
+  it.each([
+    ['counts against its handler if the first was encoded', 'responds', true],
+    ['is an outage if the first still waits for the serializer', 'hangs', false],
+    ['is an outage if the first has timed out in the serializer', 'times out', false],
+  ])('%s', async (_, behaviour, isBurst) => {
+    const serialize = (packet) => (behaviour === 'responds' ? Promise.resolve(packet) : new Promise(() => undefined));
+    const publishTimeoutMs = behaviour === 'times out' ? 20 : 60_000;
+    const limits = { maxPendingPublishBytes: 10_000, publishTimeoutMs, drainTimeoutMs: 1 };
+    const { client } = makeClient({ serializer: { serialize }, ...limits });
+    await client.connect();
+    const overflow = () =>
+      Promise.all(Array.from({ length: 200 }, () => client.emitAsync('a', 1))).catch((error: unknown) => error);
+    await overflow();
+    if (behaviour !== 'hangs') await eventually(() => client.pending().count === 0);
+    const error = await overflow();
+    expect([error.code, findBacklogId([error]) !== undefined]).toEqual(['STAN_PUBLISH_BUFFER_FULL', isBurst]);
+  });
+});
 
 describe('emitAsync', () => {
   it('warns about an unknown option, also in a record, and still publishes', async () => {
