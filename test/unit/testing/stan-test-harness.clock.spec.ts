@@ -7,7 +7,7 @@ import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
 import { describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
-import { latch, quietFor } from '../../support/wait.js';
+import { eventually, latch, quietFor } from '../../support/wait.js';
 
 const dayMs = 86_400_000;
 
@@ -71,6 +71,19 @@ describe.each(['stan', 'jetstream'] as const)('advance() on %s', (broker) => {
     await billing.schedule('daily', dayMs);
     await billing.harness.advance('3d');
     expect(billing.handledDays()).toEqual([1, 2, 3].map((day) => ['daily', day]));
+  });
+
+  it('with onDelivery, lets waiting events start at the very end of their ack wait', async () => {
+    const blocked = latch();
+    const { harness, handledDays } = await startBilling(
+      { ackMode: 'onDelivery', concurrency: 1 },
+      () => blocked.promise,
+    );
+    for (const id of 'abc') await harness.emit('reminder', { id });
+    await harness.settle();
+    await harness.advance('29s');
+    blocked.open();
+    await eventually(() => expect(handledDays().map(([id]) => id)).toEqual(['a', 'b', 'c']));
   });
 
   it('publishes delayed outbox events at their due times, and none early', async () => {

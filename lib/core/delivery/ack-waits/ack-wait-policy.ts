@@ -31,8 +31,12 @@ export abstract class AckWaitPolicy {
 
   /** Whether a queued event may start now. */
   mayStart(event: TrackedEvent, nowMs: number): boolean {
-    // No other instance can have it, and its redelivery is skipped as handled.
-    if (!this.isShared && acksOnStart(this.setup.options)) return true;
+    if (acksOnStart(this.setup.options)) {
+      // No other instance can have it, and its redelivery is skipped as handled.
+      if (!this.isShared) return true;
+      // An ack takes no time on the clock of a test harness, which would not reach the redelivery by itself.
+      if (this.setup.clock.realTime !== undefined) return event.ackWaitLeftMs(nowMs) > 0;
+    }
     return event.ackWaitLeftMs(nowMs) > this.getRequiredMs(event, nowMs) && !this.isRetired(event);
   }
 
