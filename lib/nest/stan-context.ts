@@ -127,7 +127,8 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /** One header, or `undefined`. The name is case-insensitive. */
   getHeader(name: string): string | undefined {
     const headers = this.getHeaders();
-    return headers.get(name) ?? headers.get(name.toLowerCase());
+    // The name may come from an optional setting.
+    return headers.get(name) ?? (typeof name === 'string' ? headers.get(name.toLowerCase()) : undefined);
   }
 
   /** The id that the publisher gave the event, or `undefined`. */

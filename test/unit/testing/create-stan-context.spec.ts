@@ -25,6 +25,7 @@ describe('createStanContext', () => {
     expect(context.toJSON()).toMatchObject(event);
     expect([context.getEventId(), context.getKey(), context.getHeader('tenant')]).toEqual(['a', '42', 'x']);
     expect(context.getHeader('Tenant')).toBe('x');
+    expect(context.getHeader(undefined)).toBeUndefined();
     expect(context.isRedelivered()).toBe(true);
     expect(context.signal).toBe(signal);
     expect(context.getTransaction()).toBe(transaction);
