@@ -28,7 +28,6 @@ import { brokerNamesOf, driverFor } from '../drivers/choose-driver.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { ClientConnector } from './client/client-connector.js';
 import { EmittedEvent, PromisedOutcome } from './client/emitted-event.js';
-import { bindReplyHook } from './client/reply-hooks.js';
 import { registerIdleClient, unregisterIdleClient } from './diagnostics/shared-client-id.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
 import { ClientEvents, clientEventNames } from './listeners/client-events.js';
@@ -100,6 +99,13 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
       if (this[name] !== ClientStan.prototype[name])
         this.logger.warn(
           `${new.target.name} overrides ${name}(), which ClientStan never calls; override ${caller}() and ${caller}Async() instead`,
+        );
+    // The hooks are opt-in, since an app may call them itself, or rely on unconverted replies.
+    for (const name of ['serializeResponse', 'serializeError'] as const)
+      if (this.options.replyHooks === undefined && this[name] !== ClientStan.prototype[name])
+        this.logger.warn(
+          `${new.target.name} overrides ${name}(), which ClientStan calls only with replyHooks: true; set that ` +
+            'option, or set it to false if your code calls the method',
         );
   }
 
@@ -282,9 +288,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   }
 
   protected publish(packet: ReadPacket, callback: (packet: WritePacket) => void): () => void {
-    // Nest's callback calls `serializeResponse()` and `serializeError()` itself.
-    const sender = { ...this.requestSender, serializeResponse: identity, serializeError: identity };
-    const subscription = sendRequest(sender, { ...packet, options: undefined, isStream: true }).subscribe({
+    const subscription = (this as ClientStan).send<unknown>(packet.pattern, packet.data).subscribe({
       next: (response) => callback({ response }),
       error: (err: unknown) => callback({ err, isDisposed: true }),
       complete: () => callback({ isDisposed: true }),
@@ -341,13 +345,12 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   }
 
   private makeRequestSender(): RequestSender {
-    const { requestTimeoutMs, requests, telemetry, connection } = this.options;
-    const warn = (text: string): void => this.logger.warn(text);
-    const encoder = new PacketEncoder('request', warn);
+    const { requestTimeoutMs, requests, replyHooks = false, telemetry, connection } = this.options;
+    const encoder = new PacketEncoder('request', (text) => this.logger.warn(text));
     return {
       timeoutMs: requestTimeoutMs,
-      serializeResponse: bindReplyHook(this, ClientStan.prototype, 'serializeResponse', warn),
-      serializeError: bindReplyHook(this, ClientStan.prototype, 'serializeError', warn),
+      serializeResponse: replyHooks ? (response): unknown => this.serializeResponse(response) : identity,
+      serializeError: replyHooks ? (err): unknown => this.serializeError(err) : identity,
       listeners: this.requestListeners,
       attributes: { clientId: connection.clientId, ...getServerAddress(connection.servers) },
       contracts: mergeRequestContracts(requests),

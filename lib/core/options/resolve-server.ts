@@ -83,7 +83,7 @@ export function resolveServerOptions(input: StanServerOptions, names: DriverOpti
 export function resolveClientOptions(input: StanClientOptions, names: DriverOptionNames): ResolvedClientOptions {
   const location = createOptionLocation('client', 'ClientStan', names);
   assertKnownOptions(clientOptionGroups, input, location);
-  const { serializer, contract, requests, ...own } = readKnownOptions(OwnClientOptions, input, location);
+  const { serializer, contract, requests, replyHooks, ...own } = readKnownOptions(OwnClientOptions, input, location);
   const { requestTimeoutMs } = { ...getDefaults(OwnClientOptions), ...own };
   return Object.freeze({
     ...resolveSharedParts(input, names, location),
@@ -91,6 +91,7 @@ export function resolveClientOptions(input: StanClientOptions, names: DriverOpti
     contract,
     requests,
     requestTimeoutMs,
+    replyHooks,
   });
 }
 

@@ -182,6 +182,12 @@ export class OwnClientOptions {
    */
   @ExpectDurationMs({ min: 1 })
   readonly requestTimeoutMs?: number = 10_000;
+  /**
+   * Passes replies through a subclass's `serializeResponse()` and `serializeError()`, as Nest's clients do. If it is
+   * not set, an override only causes a warning.
+   */
+  @Expect('true or false', (value) => typeof value === 'boolean')
+  readonly replyHooks?: boolean;
 }
 
 /**
@@ -232,6 +238,7 @@ export interface ResolvedClientOptions {
   readonly contract: StanPublishContract | undefined;
   readonly requests: RequestContracts | undefined;
   readonly requestTimeoutMs: number;
+  readonly replyHooks?: boolean | undefined;
   readonly telemetry: StanTelemetry | undefined;
   readonly logFields: boolean | undefined;
 }

@@ -210,9 +210,9 @@ contract(
         ['serializeResponse', () => 1],
         ['serializeError', throwing(new RpcException('sold out'))],
       ])('rejects with the error that %s() throws', async (hook, respond) => {
-        const [{ ask, client }, error] = [await start(respond), new NotFoundException()];
-        Object.assign(client, { [hook]: throwing(error) });
-        await expect(ask()).rejects.toBe(error);
+        const [{ subject }, error] = [await start(respond), new NotFoundException()];
+        const client = Object.assign(await t.client({ replyHooks: true }), { [hook]: throwing(error) });
+        await expect(client.sendAsync(subject, {})).rejects.toBe(error);
       });
 
       it('resolves with the value, the last value of an observable, or undefined', async () => {

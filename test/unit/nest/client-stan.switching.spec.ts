@@ -2,6 +2,7 @@
 import { Logger } from '@nestjs/common';
 import { NatsRecord } from '@nestjs/microservices';
 import { ClientStan } from 'nestjs-stan';
+import { of } from 'rxjs';
 import { expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { FakeDriver } from '../../support/fake-driver.js';
@@ -35,16 +36,21 @@ it.each(['dispatchEvent', 'publish'])('warns if a subclass overrides %s(), which
   );
 });
 
-it.each([
-  ['send', 'serializeResponse'],
-  ['sendAsync', 'serializeError'],
-  ['getPrice', 'serializeResponse'],
-])('warns if a subclass has %s() and %s(), which it then has to call', (method, hook) => {
+it.each(['serializeResponse', 'serializeError'])('warns if a subclass overrides %s() without replyHooks', (hook) => {
   class Gateway extends ClientStan {}
-  Object.assign(Gateway.prototype, { [method]: vi.fn() });
   expect(createClient(Gateway).warn).not.toHaveBeenCalled();
   Object.assign(Gateway.prototype, { [hook]: vi.fn() });
+  for (const replyHooks of [true, false]) expect(createClient(Gateway, { replyHooks }).warn).not.toHaveBeenCalled();
   expect(createClient(Gateway).warn).toHaveBeenCalledExactlyOnceWith(
-    expect.stringContaining(`ClientStan does not call its ${hook}()`),
+    expect.stringContaining(`Gateway overrides ${hook}(), which ClientStan calls only with replyHooks: true`),
   );
+});
+
+it("publish() sends through a subclass's send()", () => {
+  class Gateway extends ClientStan {
+    send = (pattern) => of(`reply to ${pattern}`);
+  }
+  const callback = vi.fn();
+  createClient(Gateway).client.publish({ pattern: 'seat', data: 1 }, callback);
+  expect(callback.mock.calls).toEqual([[{ response: 'reply to seat' }], [{ isDisposed: true }]]);
 });

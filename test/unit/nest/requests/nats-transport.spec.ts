@@ -258,7 +258,7 @@ async function startService(server: 'nest' | 'stan') {
   await app.listen();
   if (server === 'nest') await (nestMajor < 11 ? Reflect.get(app, 'server').natsClient : app.unwrap()).flush();
   const create = (Client, options): ClientProxy[] => [Client, withHooks(Client)].map((Class) => new Class(options));
-  const clients = { nest: create(ClientNats, nest), stan: create(ClientStan, stan) };
+  const clients = { nest: create(ClientNats, nest), stan: create(ClientStan, { ...stan, replyHooks: true }) };
   closables.push(...clients.nest, ...clients.stan);
   return (client: string, { pattern, to = pattern, data = () => ({}), hasSubclass = false }: Case) =>
     new Promise((resolve) => {
@@ -310,7 +310,7 @@ describe(`compared with the NATS transport of Nest ${nestMajor}`, () => {
   });
 });
 
-it.each(['send', 'method', 'field'])(
+it.each(['send', 'method', 'field', 'getter'])(
   'converts a reply once if a subclass calls the hooks in its own %s',
   async (name) => {
     const broker = await StanBroker.start({ port: 0, jetstream: true });
@@ -330,7 +330,8 @@ it.each(['send', 'method', 'field'])(
         catchError((err) => of(this.serializeError(err))),
       );
     }
-    if (name !== 'field') Gateway.prototype[name] = sendAndConvert;
+    if (name === 'getter') Object.defineProperty(Gateway.prototype, name, { get: () => sendAndConvert });
+    else if (name !== 'field') Gateway.prototype[name] = sendAndConvert;
     const client = new Gateway(options);
     if (name === 'field') client[name] = sendAndConvert;
     cleanUpAfterTest(() => client.close());
