@@ -122,8 +122,8 @@ class Player {
 
   private async connect(name: string): Promise<string> {
     const client = new StanClient(this.server.clusterId, `${this.prefix}${name}`, () => this.server.port);
-    this.everyClient.push(client);
     await client.attach();
+    this.everyClient.push(client);
     const error = await client.connect();
     if (error !== '') {
       await client.cut();

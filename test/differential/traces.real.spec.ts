@@ -29,8 +29,8 @@ type Start = (profile: Profile) => Promise<DifferentialServer>;
 if (findRealServer() === undefined && inCi) throw new Error('the real nats-streaming-server is missing in CI');
 
 describe.skipIf(findRealServer() === undefined)('random traces (skipped without a real server)', () => {
-  // These can all run concurrently: they are few, and neither server's timers run in this process.
-  describe.concurrent('two real servers produce the same history, so the comparison is deterministic', () => {
+  // Not concurrent, since a server is closed at the end of whichever test has started last.
+  describe('two real servers produce the same history, so the comparison is deterministic', () => {
     it.each(profiles)('profile %s', { timeout: 300_000 }, async (profile) => {
       const seeds = getSeeds(traceCounts[profile]);
       await expectSameHistories(profile, seeds.slice(0, Math.ceil(seeds.length / 10)), startReal);
