@@ -14,7 +14,7 @@ export class PendingEncodings {
   private cancelTimer: (() => void) | undefined;
   private pendingBytes = 0;
   /** What has become of the encodings since the publish buffer was last full. */
-  private backlog: 'pending' | 'finished' | 'timedOut' = 'finished';
+  private backlog: 'pending' | 'finished' | 'failed' = 'finished';
 
   constructor(private readonly clock: Clock) {}
 
@@ -42,11 +42,14 @@ export class PendingEncodings {
     };
     void Promise.resolve(bytes).then(
       (encoded) => finish(() => on.encoded(encoded), encoded.length),
-      (error: unknown) => finish(() => on.failed(error), 0),
+      (error: unknown) => {
+        this.backlog = 'failed';
+        finish(() => on.failed(error), 0);
+      },
     );
   }
 
-  /** Call it when the publish buffer is full. Returns false if the serializer may be stalled, which is an outage. */
+  /** Call it when the publish buffer is full. Returns false if the serializer may have an outage. */
   recordOverflow(): boolean {
     if (this.pending.size === 0) return true;
     const hasFinished = this.backlog === 'finished';
@@ -87,7 +90,7 @@ export class PendingEncodings {
     for (const item of [...this.pending]) {
       if (item.deadline > now) break;
       this.remove(item);
-      this.backlog = 'timedOut';
+      this.backlog = 'failed';
       item.on.expired();
     }
     const [oldest] = this.pending;

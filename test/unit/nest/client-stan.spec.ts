@@ -58,8 +58,13 @@ describe('a second burst that overflows the publish buffer in an async serialize
     ['counts against its handler if the first was encoded', 'responds', true],
     ['is an outage if the first still waits for the serializer', 'hangs', false],
     ['is an outage if the first has timed out in the serializer', 'times out', false],
+    ['is an outage if the serializer has rejected the first', 'rejects', false],
   ])('%s', async (_, behaviour, isBurst) => {
-    const serialize = (packet) => (behaviour === 'responds' ? Promise.resolve(packet) : new Promise(() => undefined));
+    const serialize = async (packet) => {
+      await nextTurn();
+      if (behaviour === 'rejects') throw new Error('the schema registry is down');
+      return behaviour === 'responds' ? packet : new Promise(() => undefined);
+    };
     const publishTimeoutMs = behaviour === 'times out' ? 20 : 60_000;
     const limits = { maxPendingPublishBytes: 10_000, publishTimeoutMs, drainTimeoutMs: 1 };
     const { client } = makeClient({ serializer: { serialize }, ...limits });
