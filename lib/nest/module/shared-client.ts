@@ -1,5 +1,4 @@
 import type { InjectionToken } from '@nestjs/common';
-import type { ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
 import { identity } from 'rxjs';
 
@@ -13,7 +12,7 @@ import { SafeLogger } from '../log/log.js';
  * An app on Nest 10 may repeat a registration, and expects one client. So registrations that Nest takes for one share a
  * client if their options are equal apart from functions, or if STAN would reject a second session with that id.
  */
-export function shareClient(app: ModulesContainer, registration: Registration): ClientStan {
+export function shareClient(app: object, registration: Registration): ClientStan {
   const { token, mergeKey, options, client } = registration;
   const all = registrationsByApp.get(app) ?? [];
   const earlier = all.filter((other) => other.token === token && other.mergeKey === mergeKey);
@@ -46,7 +45,7 @@ interface Registration {
   readonly client: ClientStan;
 }
 
-const registrationsByApp = new WeakMap<ModulesContainer, readonly Registration[]>();
+const registrationsByApp = new WeakMap<object, readonly Registration[]>();
 
 const objectIds = new WeakMap<object, number>();
 let objectCount = 0;
@@ -72,8 +71,10 @@ function areEqual(first: StanClientOptions, second: StanClientOptions, prepare: 
 /** The depth covers groups such as `connection.tls`, and ends a cycle. */
 function omitFunctions(value: unknown, depth = 3): unknown {
   if (typeof value === 'function') return Function;
-  if (depth === 0 || !isObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return value;
-  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, omitFunctions(each, depth - 1)]));
+  // The fields of a buffer, a map or a URL do not stand for its content.
+  if (depth === 0 || !isObject(value) || Object.prototype.toString.call(value) !== '[object Object]') return value;
+  const fields = Object.entries(value).map(([name, each]) => [name, omitFunctions(each, depth - 1)] as const);
+  return [value.constructor, Object.fromEntries(fields)];
 }
 
 function isSameStanSession(first: ClientStan, second: ClientStan): boolean {

@@ -114,7 +114,8 @@ export function keepDistinct(module: DynamicModule): DynamicModule {
  */
 export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): DynamicModule {
   if (!isNest10()) return module;
-  const providers = [{ provide: mergeKeyToken, useFactory: () => ({}) }];
+  // A factory would delay the first registration behind the second, and run again for each lazily loaded one.
+  const providers = [{ provide: mergeKeyToken, useValue: {} }];
   const mergeKey = { module: MergeKeyModule, providers, exports: [mergeKeyToken], registration: module };
   const providerCount = module.providers?.length;
   function toJSON(this: Partial<DynamicModule>): object {

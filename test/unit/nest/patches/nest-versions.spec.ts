@@ -1,7 +1,7 @@
 /* Behaviour that needs extra code on Nest 10. scripts/test-versions.mjs runs this file on that version. */
 import { Controller, Module, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
-import { HttpAdapterHost, NestFactory } from '@nestjs/core';
+import { HttpAdapterHost, LazyModuleLoader, NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { ClientStan, defineEvents, StanEventPattern, StanModule, startService, uniqueClientId } from 'nestjs-stan';
 import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
@@ -56,6 +56,25 @@ describe('two registrations', () => {
   const fixed = { clusterId: 'shop', clientId: 'orders' };
   const createSerializer = () => ({ serialize: (packet) => JSON.stringify(packet) });
 
+  class Serializer {
+    serialize = (packet) => packet;
+  }
+
+  it('leave the first its own serializer', async () => {
+    const [connection, serializers] = [await startBroker(), [vi.fn(() => '1'), vi.fn(() => '2')]];
+    const { clients } = await injectClients(
+      serializers.map((serialize) => registerAsync({ ...fixed, ...connection, serializer: { serialize } })),
+    );
+    await clients[0].emitAsync('placed', {});
+    expect(serializers.map(({ mock }) => mock.calls.length)).toEqual([1, 0]);
+  });
+
+  it('share a client only on Nest 10 if they are loaded lazily', async () => {
+    const loader = (await createApp({})).get(LazyModuleLoader);
+    const load = async () => (await loader.load(() => registerAsync(fixed))).get(ClientStan);
+    expect(new Set([await load(), await load()]).size).toBe(nestMajor < 11 ? 1 : 2);
+  });
+
   it('publish to their own clusters if they differ only in a closure', async () => {
     const connections = [await startBroker(), await startBroker()];
     const { clients } = await injectClients(
@@ -109,6 +128,7 @@ describe('two registrations', () => {
   it.each([
     ['jetstream()', () => ({ clientId: 'orders', driver: jetstream({ stream: { replicas: 3 } }) })],
     ['an inline serializer', () => ({ clientId: 'orders', driver: jetstream(), serializer: createSerializer() })],
+    ['a serializer class', () => ({ clientId: 'orders', driver: jetstream(), serializer: new Serializer() })],
     ['an inline streamName', () => ({ clientId: 'orders', driver: jetstream({ streamName: (subject) => subject }) })],
     ['uniqueClientId()', () => ({ ...fixed, clientId: uniqueClientId('orders') })],
     ['an inline function for the id', () => ({ ...fixed, clientId: () => `orders-${randomUUID()}` })],
