@@ -23,27 +23,38 @@ describeBrokers('observability of the shop', (row) => {
       const { id } = body as { id: string };
       const ofTicket = () => shop.flow.filter((entry) => entry.id === id && entry.subject === 'ticket:created');
       await eventually(() => ofTicket().some(({ outcome }) => outcome === 'counted'), { timeoutMs: 20_000 });
+      // Each process reports on its own, so the publisher's entry may arrive second.
+      await eventually(() => expect(new Set(ofTicket().map(({ instance }) => instance)).size).toBe(2));
       const traceIds = new Set(ofTicket().map(({ traceId }) => traceId));
       expect(traceIds.size).toBe(1);
       const [traceId] = traceIds;
       expect(traceId).toMatch(/^[0-9a-f]{32}$/);
-      expect(new Set(ofTicket().map(({ instance }) => instance)).size).toBe(2);
 
-      const published = await metricsOf(shop.instances.urlsOf('tickets')[0]);
-      expect(published).toMatch(/stan_published_total\{subject="ticket:created",outcome="stored"\} [1-9]/);
-      const handled = await metricsOf(shop.instances.urlsOf('orders')[0]);
-      expect(handled).toMatch(
-        /stan_handled_total\{subject="ticket:created",handler="\w+\.\w+",outcome="acked"\} [1-9]/,
+      // The flow shows an event before its ack, which is what the metrics count.
+      await eventually(
+        async () => {
+          const published = await metricsOf(shop.instances.urlsOf('tickets')[0]);
+          expect(published).toMatch(/stan_published_total\{subject="ticket:created",outcome="stored"\} [1-9]/);
+          const handled = await metricsOf(shop.instances.urlsOf('orders')[0]);
+          expect(handled).toMatch(
+            /stan_handled_total\{subject="ticket:created",handler="\w+\.\w+",outcome="acked"\} [1-9]/,
+          );
+          expect(handled).toContain('stan_session_up{client="server"} 1');
+        },
+        { timeoutMs: 20_000 },
       );
-      expect(handled).toContain('stan_session_up{client="server"} 1');
 
       // The last spans are flushed when the processes exit.
       await shop.instances.stop();
-      await eventually(() => collector.bodies.length > 0, { what: 'spans at the collector', timeoutMs: 20_000 });
-      const spans = collector.bodies.join('\n');
-      for (const name of ['POST /tickets', 'publish ticket:created', 'process ticket:created'])
-        expect(spans).toContain(name);
-      expect(spans).toContain(String(traceId));
+      await eventually(
+        () => {
+          const spans = collector.bodies.join('\n');
+          for (const name of ['POST /tickets', 'publish ticket:created', 'process ticket:created'])
+            expect(spans).toContain(name);
+          expect(spans).toContain(String(traceId));
+        },
+        { what: 'spans at the collector', timeoutMs: 20_000 },
+      );
     });
   });
 });
