@@ -23,7 +23,7 @@ export function shareClient(app: object, registration: Registration): ClientStan
   else if (!areEqual(shared.options, options, identity))
     new SafeLogger(ClientStan.name).warn(
       `two registrations of StanModule get one client, "${shared.client.clientConnector.options.connection.clientId}", ` +
-        'with the options of the first; register it once, or give each its own clientId',
+        'with the options that were resolved first; register it once, or give each its own clientId',
     );
   return (shared ?? registration).client;
 }
