@@ -37,13 +37,14 @@ part_migrations() {
 part_matrix-brokers() { run tests env MATRIX=', (stan|jetstream),' npx vitest run --project faults-real test/faults/matrix; }
 part_matrix-databases() { run tests env MATRIX=', (postgres|mongodb),' npx vitest run --project faults-real test/faults/matrix; }
 
+# The checker holds the whole history in memory, which takes over 100 MB for each minute.
 part_nemesis() {
-  run single node scripts/nemesis.mjs --minutes 20
-  run ft node scripts/nemesis.mjs --minutes 20 --topology ft
+  run single node scripts/nemesis.mjs --minutes 5
+  run ft node scripts/nemesis.mjs --minutes 5 --topology ft
 }
 part_nemesis-clusters() {
-  run stan node scripts/nemesis.mjs --minutes 20 --topology cluster
-  run jetstream node scripts/nemesis.mjs --minutes 20 --topology cluster --broker jetstream
+  run stan node scripts/nemesis.mjs --minutes 5 --topology cluster
+  run jetstream node scripts/nemesis.mjs --minutes 5 --topology cluster --broker jetstream
 }
 
 part_ledgers() {

@@ -16,7 +16,7 @@ export function checkGaps(runs: readonly Run[], epochs: Epochs, exits: readonly 
     subscriptionKey,
   );
   return [...watches].flatMap(([key, ofProcess]) => {
-    const firstEpoch = Math.min(...ofProcess.map(({ epoch }) => epoch));
+    const firstEpoch = Math.min(...new Set(ofProcess.map(({ epoch }) => epoch)));
     return [...groupBy(ofProcess, ({ epoch }) => String(epoch)).values()].flatMap((ofEpoch) => {
       const epoch = ofEpoch[0]?.epoch ?? 0;
       const drainedAt = Math.max(0, ...epochs.drainsOf(epoch).filter((at) => at < endOf(ofProcess, exits)));
