@@ -40,7 +40,7 @@ async function importLmdb() {
   };
 }
 
-const { LmdbStore } = await import('../../../dist/lib/broker/store/lmdb/lmdb-store.js');
+const { LmdbStore } = await import('nestjs-stan/broker');
 const store = new LmdbStore({ directory, importLmdb });
 await store.open();
 process.stdout.write(JSON.stringify(steps));
