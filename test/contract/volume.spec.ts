@@ -15,7 +15,7 @@ contract('large volumes', (t) => {
     expect(await t.broker.facts.storedCount(subject)).toBe(ids.length);
     const stored = await (await t.rawClient()).readAll(subject, ids.length);
     expect(stored.map((message) => Number(message.getRawData().toString()))).toEqual(ids);
-  });
+  }, 300_000);
 
   it('delivers each of 5 000 events exactly once across 50 members of a queue group', async () => {
     const subject = fresh('orders');

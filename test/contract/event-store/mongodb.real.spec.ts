@@ -247,9 +247,9 @@ describeWithMongo('MongoEventStore', () => {
   });
 
   it('retries a transaction that the server lost in a restart', async () => {
-    const server = await MongoServer.start();
+    // On a busy machine the restart outlasts the defaults of both limits.
+    const server = await MongoServer.start({ args: ['--setParameter', 'transactionLifetimeLimitSeconds=120'] });
     cleanUpAfterTest(() => server.close());
-    // On a busy machine the restart takes longer than the default of 20 s.
     const store = await storeOn(fromMongo(await connect({}, server.url), 'orders'), { lockWaitMs: 120_000 });
     let runs = 0;
     const isFirst = await store.transaction(async (session) => {

@@ -45,43 +45,39 @@ async function migrate(migration: MigrationFixture, args: readonly string[], sto
 }
 
 describe('the commands that migrate a service', () => {
-  it.each(seeds)(
-    'lose and repeat no event when killed or interrupted, in both directions (seed %s)',
-    async (seed) => {
-      const random = seededRandom(seed);
-      const migration = await MigrationFixture.start('real');
-      await migration.startCopying();
-      const [channel, name] = [fresh('ticket:created'), fresh('orders')];
-      const publisher = await migration.stanDriver(fresh('publisher'));
-      const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name, members: 2 });
-      const run = async (command: 'service' | 'back') => {
-        await migration.waitUntilCaughtUp(channel);
-        const startedAt = performance.now();
-        // Measures how long a run takes on this machine, without moving anything.
-        await migrate(migration, [command, fresh('nobody')]);
-        const startMs = performance.now() - startedAt;
-        for (let stops = between(random, 1, 4); stops > 0; stops -= 1)
-          await migrate(migration, [command, name], {
-            signal: pick(random, signals),
-            afterMs: startMs * (0.5 + random()),
-          });
-        const { code, output } = await migrate(migration, [command, name]);
-        expect(code, output).toBe(0);
-      };
-      await publish(publisher, channel, 2_000);
-      await service.runMidway('stan', random);
-      await run('service');
-      await publish(publisher, channel, 500);
+  it.each(seeds)('lose and repeat no event when killed or interrupted, in both directions (seed %s)', async (seed) => {
+    const random = seededRandom(seed);
+    const migration = await MigrationFixture.start('real');
+    await migration.startCopying();
+    const [channel, name] = [fresh('ticket:created'), fresh('orders')];
+    const publisher = await migration.stanDriver(fresh('publisher'));
+    const service = new TrackedService(migration, { channel, durableName: name, queueGroup: name, members: 2 });
+    const run = async (command: 'service' | 'back') => {
       await migration.waitUntilCaughtUp(channel);
-      await service.runMidway('jetstream', random);
-      await run('back');
-      await service.runMidway('stan', random);
-      await run('service');
-      await service.runToEnd('jetstream', 1, 2_500);
-      expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
-    },
-    180_000,
-  );
+      const startedAt = performance.now();
+      // Measures how long a run takes on this machine, without moving anything.
+      await migrate(migration, [command, fresh('nobody')]);
+      const startMs = performance.now() - startedAt;
+      for (let stops = between(random, 1, 4); stops > 0; stops -= 1)
+        await migrate(migration, [command, name], {
+          signal: pick(random, signals),
+          afterMs: startMs * (0.5 + random()),
+        });
+      const { code, output } = await migrate(migration, [command, name]);
+      expect(code, output).toBe(0);
+    };
+    await publish(publisher, channel, 2_000);
+    await service.runMidway('stan', random);
+    await run('service');
+    await publish(publisher, channel, 500);
+    await migration.waitUntilCaughtUp(channel);
+    await service.runMidway('jetstream', random);
+    await run('back');
+    await service.runMidway('stan', random);
+    await run('service');
+    await service.runToEnd('jetstream', 1, 2_500);
+    expect(service).toMatchObject({ repeated: [], outOfOrder: [] });
+  });
 
   it('connect to servers that require TLS and separate credentials', async () => {
     const migration = await MigrationFixture.start('real', { isSecured: true });
