@@ -4,13 +4,15 @@ import type { Message } from 'node-nats-streaming';
 import { expect, it } from 'vitest';
 import { listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { sqlStoreUrl } from '../support/postgres/server-database.js';
 import { connectRawClient } from '../support/raw-client.js';
 import { startRealServer } from '../support/real-server.js';
 import { startStanApp } from '../support/stan-app.js';
 import { eventually } from '../support/wait.js';
 import { watchConnection } from './watch.js';
 
-it('[STAN-ACK-12] a killed server redelivers an event that was acked after the last publish', async () => {
+it('[STAN-ACK-12] a killed server redelivers an event that was acked after the last publish', async ({ skip }) => {
+  skip(sqlStoreUrl() !== undefined, 'this rule is about the FILE store');
   const server = await startRealServer();
   const [subject, name] = [fresh('orders'), fresh('orders')];
   const readDurable = async () => {
