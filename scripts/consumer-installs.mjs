@@ -15,16 +15,17 @@ const nestVersions = {
   'newest-nest12': { common: '12', core: '12', microservices: '12', 'platform-express': '12' },
 };
 const managers = ['npm', 'pnpm'];
-const sources = ['tarball', 'git'];
+/** An install from git builds the package for minutes, and the same way for every Nest. */
+const listSources = (nest) => (nest === 'newest-nest12' ? ['tarball', 'git'] : ['tarball']);
 
 /**
  * Covers each Nest version except the newest, which an app in test/consumers has. `isAll` adds both package managers
- * and installs from git, which take a minute to build.
+ * and installs from git.
  */
 export function listInstalls(isAll) {
   const all = Object.keys(nestVersions).flatMap((nest) =>
     managers.flatMap((manager) =>
-      sources.map((source) => ({ name: `${nest}-${manager}-${source}`, nest, manager, source })),
+      listSources(nest).map((source) => ({ name: `${nest}-${manager}-${source}`, nest, manager, source })),
     ),
   );
   const few = [

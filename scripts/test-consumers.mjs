@@ -5,8 +5,8 @@
 // other versions of Nest and pnpm. Needs the npm registry.
 //
 // `--only NAME`, repeatable, selects consumers; `--tarball FILE` takes a package packed before (check-package.mjs leaves
-// one in .cache/nestjs-stan.tgz), and leaves dist/ alone; `--all` runs every app, and each way to install with each Nest,
-// from git too.
+// one in .cache/nestjs-stan.tgz), and leaves dist/ alone; `--all` runs every app, each package manager with each Nest,
+// and the installs from git.
 import { spawn, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
