@@ -93,7 +93,8 @@ async function collect(t: Contract, subject: string): Promise<{ row: Row; sequen
   const stored: { row: Row; sequence: number }[] = [];
   @Controller()
   class Reader {
-    @StanEventPattern(subject, durableQueue(fresh('reader')))
+    // A delivery that is lost in the restart is repeated only after the ack wait.
+    @StanEventPattern(subject, { ...durableQueue(fresh('reader')), ackWaitMs: 2_000 })
     read(@Payload() row: Row, @Ctx() context: StanContext) {
       stored.push({ row, sequence: context.getSequence() });
     }
