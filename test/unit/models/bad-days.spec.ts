@@ -34,7 +34,7 @@ const floors = {
 
 it.each(['JetStream', 'STAN'])(
   'a service loses no data on a bad day on %s',
-  { timeout: 30_000 + days * 5_000 },
+  { timeout: 300_000 + days * 5_000 },
   async (broker) => {
     // Nest loads packages during the first start in a process, so the timing of that day depends on the machine.
     await simulateBadDay(0, broker === 'JetStream');

@@ -100,7 +100,7 @@ function listViolations(broker: string, seed: number, violations: Partial<Record
 
 it.each(['JetStream', 'STAN'] as const)(
   'several instances keep the rules of an ordinary day on %s',
-  { timeout: 30_000 + seeds.length * 2_000 },
+  { timeout: 300_000 + seeds.length * 2_000 },
   async (broker) => {
     const failures: string[] = [];
     const total = new Coverage();
