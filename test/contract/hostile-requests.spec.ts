@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { sqlStoreUrl } from '../support/postgres/server-database.js';
 import { stanServerMinor } from '../support/real-server.js';
 import type { PeerBroker } from '../unit/broker/support/stan-peer.js';
 import { StanPeer } from '../unit/broker/support/stan-peer.js';
@@ -65,6 +66,7 @@ contract(
 
     it('with a client id of 2 100 characters does not affect other clients', async ({ skip }) => {
       skip(isOldServer(), 'STAN 0.17 itself stops acking publishes after such a client id');
+      skip(sqlStoreUrl() !== undefined, 'the SQL store has no room for such a client id');
       const other = await StanPeer.connected(fresh('other'), wire());
       const long = new StanPeer('x'.repeat(2_100), wire());
       expect((await long.connect()).get('error')).toBe('');
