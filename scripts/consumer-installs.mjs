@@ -71,11 +71,13 @@ export function writeApp(folder, { nest }, example) {
 }
 
 /** The install commands, each with its timeout in seconds. */
-export function addPackage({ manager, source }, { folder, tarball }) {
+export function addPackage({ nest, manager, source }, { folder, tarball }) {
   const git = `git+file://${root}#${execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).trim()}`;
   const wanted = source === 'git' ? git : tarball;
   // npm 12 installs from git only with `--allow-git`.
   const flags = ['--no-audit', '--no-fund', '--prefer-offline', ...(source === 'git' ? ['--allow-git=root'] : [])];
+  // @nestjs/core 12.0.0 was published with Nest 11 as its peer.
+  if (nest === 'oldest-nest12') flags.push('--legacy-peer-deps');
   if (manager === 'npm') return [['npm', ['install', ...flags, '--loglevel=error', wanted], 900]];
   // pnpm builds a package from git only if the app allows it. It also wants a decision on Nest 10's install script.
   const key = source === 'git' ? `nestjs-stan@${git}` : 'nestjs-stan';
