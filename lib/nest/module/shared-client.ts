@@ -1,4 +1,7 @@
+import { Dependencies } from '@nestjs/common';
 import type { InjectionToken } from '@nestjs/common';
+import { ModuleRef } from '@nestjs/core';
+import type { ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
 import { identity } from 'rxjs';
 
@@ -7,6 +10,7 @@ import { isObject } from '../../core/options/rules.js';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
+import { mergeKeyToken } from '../patches/nest-versions.js';
 
 /**
  * An app on Nest 10 may repeat a registration, and expects one client. So registrations that Nest takes for one share a
@@ -23,9 +27,28 @@ export function shareClient(app: object, registration: Registration): ClientStan
   else if (!areEqual(shared.options, options, identity))
     new SafeLogger(ClientStan.name).warn(
       `two registrations of StanModule get one client, "${shared.client.clientConnector.options.connection.clientId}", ` +
-        'with the options that were resolved first; register it once, or give each its own clientId',
+        'with the options of the first; register it once, or give each its own clientId',
     );
   return (shared ?? registration).client;
+}
+
+/** Nest resolves providers in any order, but a shared client must get the options of the first registration. */
+export async function resolveEarlierClients(
+  modules: ModulesContainer | undefined,
+  own: ModuleRef | undefined,
+  { token, mergeKey }: Registration,
+): Promise<void> {
+  const repeated = [...(modules?.values() ?? [])]
+    .filter(({ imports }) => [...imports].some(({ providers }) => providers.get(mergeKeyToken)?.instance === mergeKey))
+    .map(({ providers }) => providers.get(ModuleRef)?.instance as ModuleRef);
+  const ownIndex = repeated.findIndex((module) => module === own);
+  if (ownIndex <= 0) return;
+
+  // Unlike `get()` and `resolve()`, `create()` waits for a dependency that is still being resolved.
+  @Dependencies(token)
+  class Dependent {}
+  // Nest itself reports the failure of an earlier registration.
+  await Promise.allSettled(repeated.slice(0, ownIndex).map((module) => module.create(Dependent)));
 }
 
 /** Stands in for the options that Nest 10 cannot compare by their JSON. */

@@ -1,7 +1,7 @@
 /* Behaviour that needs extra code on Nest 10. scripts/test-versions.mjs runs this file on that version. */
 import { Controller, Module, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
-import { HttpAdapterHost, LazyModuleLoader, NestFactory } from '@nestjs/core';
+import { HttpAdapterHost, LazyModuleLoader, NestFactory, REQUEST } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { ClientStan, defineEvents, StanEventPattern, StanModule, startService, uniqueClientId } from 'nestjs-stan';
 import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
@@ -22,6 +22,7 @@ import { listenerFor } from '../../../support/contract.js';
 import { startFakeApp } from '../../../support/fake-app.js';
 import { nestMajor } from '../../../support/nest-version.js';
 import { collectingLogger, moduleOf } from '../../../support/stan-app.js';
+import { nextTurn } from '../../../support/wait.js';
 
 async function createApp(metadata: ModuleMetadata) {
   const app = await NestFactory.create(moduleOf(metadata), { logger: false, abortOnError: false });
@@ -60,13 +61,33 @@ describe('two registrations', () => {
     serialize = (packet) => packet;
   }
 
-  it('leave the first its own serializer', async () => {
+  it.each([0, 1])('leave the first its own serializer if the factory at %i is slower', async (slower) => {
     const [connection, serializers] = [await startBroker(), [vi.fn(() => '1'), vi.fn(() => '2')]];
     const { clients } = await injectClients(
-      serializers.map((serialize) => registerAsync({ ...fixed, ...connection, serializer: { serialize } })),
+      serializers.map((serialize, index) =>
+        StanModule.registerAsync({
+          useFactory: async () => {
+            if (index === slower) await nextTurn();
+            return { ...fixed, ...connection, serializer: { serialize } };
+          },
+        }),
+      ),
     );
     await clients[0].emitAsync('placed', {});
     expect(serializers.map(({ mock }) => mock.calls.length)).toEqual([1, 0]);
+  });
+
+  it('do not wait for an earlier lazy load that has failed', async () => {
+    // Nest 10.4 cannot close an app after a failed load. This one opens nothing.
+    const loader = (await NestFactory.createApplicationContext(moduleOf({}), { logger: false })).get(LazyModuleLoader);
+    const load = (getOptions) => loader.load(() => StanModule.registerAsync({ useFactory: () => getOptions() }));
+    await expect(load(() => Promise.reject(new Error('no settings yet')))).rejects.toThrow('no settings yet');
+    expect((await load(() => fixed)).get(ClientStan)).toBeInstanceOf(ClientStan);
+  });
+
+  it('do not wait for each other if they are request-scoped', async () => {
+    const imports = [1, 2].map(() => StanModule.registerAsync({ inject: [REQUEST], useFactory: () => fixed }));
+    expect(await (await createApp({ imports })).resolve(ClientStan)).toBeInstanceOf(ClientStan);
   });
 
   it('share a client only on Nest 10 if they are loaded lazily', async () => {
