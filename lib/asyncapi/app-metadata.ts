@@ -13,7 +13,8 @@ import type { NestPatterns } from '../nest/metadata/handler-metadata.js';
 import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
 import { namedServiceToken } from '../nest/module/named-service.js';
 import type { NamedService } from '../nest/module/named-service.js';
-import { mergeKeyToken } from '../nest/patches/nest-versions.js';
+import { areRepeats } from '../nest/patches/repeated-modules.js';
+import type { NestModule } from '../nest/patches/repeated-modules.js';
 import { getDefaultQueue } from '../nest/requests/request-handlers.js';
 
 export interface HandlerInfo {
@@ -74,18 +75,15 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
 
 /** On Nest 10 a repeated registration is listed once, unless its contracts or its service name differ. */
 function omitRepeatedRegistrations(modules: readonly NestModule[]): readonly NestModule[] {
-  const seen: { readonly mergeKey: NestModule; readonly details: unknown }[] = [];
-  return modules.filter(({ providers, imports }) => {
-    const mergeKey = [...imports].find((imported) => imported.providers.has(mergeKeyToken));
-    if (mergeKey === undefined) return true;
-    const details = [
-      providers.get(clientContractToken)?.instance,
-      (providers.get(namedServiceToken)?.instance as NamedService | undefined)?.service,
-    ];
-    const isRepeated = seen.some((other) => other.mergeKey === mergeKey && isDeepStrictEqual(other.details, details));
-    seen.push({ mergeKey, details });
-    return !isRepeated;
-  });
+  const getDetails = ({ providers }: NestModule): unknown[] => [
+    providers.get(clientContractToken)?.instance,
+    (providers.get(namedServiceToken)?.instance as NamedService | undefined)?.service,
+  ];
+  const isRepeated = (module: NestModule, index: number): boolean =>
+    modules
+      .slice(0, index)
+      .some((other) => areRepeats(module, other) && isDeepStrictEqual(getDetails(module), getDetails(other)));
+  return modules.filter((module, index) => !isRepeated(module, index));
 }
 
 /** If an app has several services, a handler cannot be attributed to one of them. */
@@ -105,8 +103,6 @@ function getModules(app: INestApplicationContext): ModulesContainer {
   const { container } = app as { readonly container?: { readonly getModules?: () => ModulesContainer } };
   return container?.getModules?.() ?? app.get(ModulesContainer);
 }
-
-type NestModule = ModulesContainer extends Map<string, infer Module> ? Module : never;
 
 type HandlerDefaults = Parameters<typeof serviceDefaults>[0];
 

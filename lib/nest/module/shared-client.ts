@@ -1,7 +1,6 @@
 import { Dependencies } from '@nestjs/common';
 import type { InjectionToken } from '@nestjs/common';
-import { ModuleRef } from '@nestjs/core';
-import type { ModulesContainer } from '@nestjs/core';
+import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
 import { identity } from 'rxjs';
 
@@ -10,45 +9,32 @@ import { isObject } from '../../core/options/rules.js';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
-import { mergeKeyToken } from '../patches/nest-versions.js';
+import { areRepeats } from '../patches/repeated-modules.js';
+import type { NestModule } from '../patches/repeated-modules.js';
 
 /**
- * An app on Nest 10 may repeat a registration, and expects one client. So registrations that Nest takes for one share a
- * client if their options are equal apart from functions, or if STAN would reject a second session with that id.
+ * An app on Nest 10 may repeat a registration, and expects one client. So a repeat gets the client of an earlier
+ * registration if their options are equal apart from functions, or if STAN would reject a second session with that id.
  */
-export function shareClient(app: object, registration: Registration): ClientStan {
-  const { token, mergeKey, options, client } = registration;
-  const all = registrationsByApp.get(app) ?? [];
-  const earlier = all.filter((other) => other.token === token && other.mergeKey === mergeKey);
+export async function shareClient(
+  own: Registration,
+  token: InjectionToken,
+  moduleRef: ModuleRef,
+  container: ModulesContainer | undefined,
+): Promise<ClientStan> {
+  // On Nest 9, a lazily loaded module cannot inject the container.
+  const modules = container ?? moduleRef.get<ModulesContainer>(ModulesContainer, { strict: false });
+  const earlier = await resolveEarlierRegistrations(token, moduleRef, [...modules.values()]);
   const shared =
-    earlier.find((other) => areEqual(other.options, options, omitFunctions)) ??
-    earlier.find((other) => isSameStanSession(other.client, client));
-  if (shared === undefined) registrationsByApp.set(app, [...all, registration]);
-  else if (!areEqual(shared.options, options, identity))
+    earlier.find((other) => areEqual(other.options, own.options, omitFunctions)) ??
+    earlier.find((other) => isSameStanSession(other.client, own.client));
+  if (shared === undefined) registrations.set(own.client, own);
+  else if (!areEqual(shared.options, own.options, identity))
     new SafeLogger(ClientStan.name).warn(
       `two registrations of StanModule get one client, "${shared.client.clientConnector.options.connection.clientId}", ` +
         'with the options of the first; register it once, or give each its own clientId',
     );
-  return (shared ?? registration).client;
-}
-
-/** Nest resolves providers in any order, but a shared client must get the options of the first registration. */
-export async function resolveEarlierClients(
-  modules: ModulesContainer | undefined,
-  own: ModuleRef | undefined,
-  { token, mergeKey }: Registration,
-): Promise<void> {
-  const repeated = [...(modules?.values() ?? [])]
-    .filter(({ imports }) => [...imports].some(({ providers }) => providers.get(mergeKeyToken)?.instance === mergeKey))
-    .map(({ providers }) => providers.get(ModuleRef)?.instance as ModuleRef);
-  const ownIndex = repeated.findIndex((module) => module === own);
-  if (ownIndex <= 0) return;
-
-  // Unlike `get()` and `resolve()`, `create()` waits for a dependency that is still being resolved.
-  @Dependencies(token)
-  class Dependent {}
-  // Nest itself reports the failure of an earlier registration.
-  await Promise.allSettled(repeated.slice(0, ownIndex).map((module) => module.create(Dependent)));
+  return (shared ?? own).client;
 }
 
 /** Stands in for the options that Nest 10 cannot compare by their JSON. */
@@ -61,14 +47,39 @@ export function listHiddenOptions(options: Record<string, unknown>): unknown[] {
 }
 
 interface Registration {
-  readonly token: InjectionToken;
-  readonly mergeKey: object;
   readonly options: StanClientOptions;
   /** Not connected yet. */
   readonly client: ClientStan;
 }
 
-const registrationsByApp = new WeakMap<object, readonly Registration[]>();
+const registrations = new WeakMap<object, Registration>();
+
+/** Nest resolves providers in any order, so this waits for the earlier ones. Request-scoped clients are left out. */
+async function resolveEarlierRegistrations(
+  token: InjectionToken,
+  moduleRef: ModuleRef,
+  modules: readonly NestModule[],
+): Promise<Registration[]> {
+  const ownIndex = modules.findIndex((module) => getModuleRef(module) === moduleRef);
+  const own = modules[ownIndex];
+  if (own === undefined) return [];
+
+  // Unlike `get()` and `resolve()`, `create()` waits for a dependency that is still being resolved.
+  @Dependencies(token)
+  class Dependent {
+    constructor(readonly client: object) {}
+  }
+  const repeats = modules.slice(0, ownIndex).filter((module) => areRepeats(own, module));
+  const results = await Promise.allSettled(repeats.map((module) => getModuleRef(module).create(Dependent)));
+  // Nest itself reports the failure of an earlier registration.
+  return results.flatMap((result) =>
+    result.status === 'rejected' ? [] : (registrations.get(result.value.client) ?? []),
+  );
+}
+
+function getModuleRef(module: NestModule): ModuleRef {
+  return module.providers.get(ModuleRef)?.instance as ModuleRef;
+}
 
 const objectIds = new WeakMap<object, number>();
 let objectCount = 0;

@@ -108,33 +108,6 @@ export function keepDistinct(module: DynamicModule): DynamicModule {
 }
 
 /**
- * Keeps registrations apart on Nest 10 if their `hidden` details differ. A module that the app extends or imports is still
- * merged, since the app's controllers and providers would otherwise exist twice. The result imports a `MergeKeyModule`,
- * which Nest merges regardless of the details.
- */
-export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): DynamicModule {
-  if (!isNest10()) return module;
-  // A factory would delay the first registration behind the second, and run again for each lazily loaded one.
-  const providers = [{ provide: mergeKeyToken, useValue: {} }];
-  const mergeKey = { module: MergeKeyModule, providers, exports: [mergeKeyToken], registration: module };
-  const providerCount = module.providers?.length;
-  function toJSON(this: Partial<DynamicModule>): object {
-    // Nest serializes a module without its class, and the modules that it imports with theirs.
-    const isImport = this.module !== undefined;
-    const isExtended = this.providers?.length !== providerCount || this.controllers !== undefined;
-    return { ...this, toJSON: undefined, hidden: isImport || isExtended ? undefined : hidden };
-  }
-  const distinct = { ...module, imports: [...(module.imports ?? []), mergeKey], toJSON };
-  return distinct;
-}
-
-/** Provides the same object to all registrations that Nest 10 takes for one. */
-export const mergeKeyToken = Symbol.for('nestjs-stan.mergeKey');
-
-// eslint-disable-next-line @typescript-eslint/no-extraneous-class -- Nest identifies a module by its class
-class MergeKeyModule {}
-
-/**
  * Providers that make Nest 10 call the hooks of their module last. It shuts a module down before those that import it,
  * so a client would be closed when the app publishes in `onApplicationShutdown()`.
  */

@@ -85,9 +85,36 @@ describe('two registrations', () => {
     expect((await load(() => fixed)).get(ClientStan)).toBeInstanceOf(ClientStan);
   });
 
-  it('do not wait for each other if they are request-scoped', async () => {
-    const imports = [1, 2].map(() => StanModule.registerAsync({ inject: [REQUEST], useFactory: () => fixed }));
-    expect(await (await createApp({ imports })).resolve(ClientStan)).toBeInstanceOf(ClientStan);
+  it('do not share a client between requests if they are request-scoped', async () => {
+    const features = [1, 2].map((index) => ({
+      module: moduleOf({}),
+      imports: [StanModule.registerAsync({ inject: [REQUEST], useFactory: () => fixed })],
+      providers: [{ provide: `client ${index}`, inject: [ClientStan], useFactory: (client) => client }],
+    }));
+    const app = await createApp({ imports: features });
+    expect(await app.resolve('client 1')).not.toBe(await app.resolve('client 2'));
+  });
+
+  it('start if the app has extended them, and the first needs the client of the second', async () => {
+    const register = (imports, options) => {
+      const stan = StanModule.registerAsync({ inject: ['options'], useFactory: (given) => given });
+      return { ...stan, imports: [...(stan.imports ?? []), ...imports], providers: [...stan.providers, options] };
+    };
+    const second = {
+      module: moduleOf({}),
+      imports: [register([], { provide: 'options', useValue: fixed })],
+      providers: [{ provide: 'second', useExisting: ClientStan }],
+      exports: ['second'],
+    };
+    const first = register([second], { provide: 'options', inject: ['second'], useFactory: () => fixed });
+    expect(new Set((await injectClients([first, second.imports[0]])).clients).size).toBe(2);
+  });
+
+  it('keep their own clients if the app has given them different module classes', async () => {
+    const { clients } = await injectClients(
+      [1, 2].map(() => ({ ...registerAsync({ ...fixed, serializer: createSerializer() }), module: moduleOf({}) })),
+    );
+    expect(new Set(clients).size).toBe(2);
   });
 
   it('share a client only on Nest 10 if they are loaded lazily', async () => {
