@@ -49,17 +49,23 @@ const reach = {
   after: 6_000,
 } as const;
 
-/** Guarantees that only some brokers give. */
+/** What differs between the brokers. */
 export interface BrokerRules {
   /** The broker deduplicates a retried publish. */
   readonly storesOnce?: boolean;
+  /**
+   * A leader that resumes after a freeze sends the deliveries that it had prepared, although its successor has sent the
+   * same events. They are first deliveries, as after a reset of the consumer, so the driver has to run them.
+   * Source: nats-server 2.15.2 server/jetstream_cluster.go (pendingDeliveries).
+   */
+  readonly resendsAfterFreeze?: boolean;
 }
 
 /** Checks the history of a finished run. `stalls` are the reasons why it did not complete. */
 export function checkHistory(
   history: readonly HistoryRecord[],
   stalls: readonly string[],
-  { storesOnce = false }: BrokerRules = {},
+  { storesOnce = false, resendsAfterFreeze = false }: BrokerRules = {},
 ): { readonly checks: readonly Check[]; readonly counts: HistoryCounts } {
   const of = <Type extends HistoryRecord['type']>(type: Type) =>
     history.filter((record): record is RecordOf<Type> => record.type === type);
@@ -67,6 +73,9 @@ export function checkHistory(
   const runs = readRuns(history, epochs);
   const [resolved, rejected] = [of('resolved'), of('rejected')];
   const completeness = checkCompleteness(resolved, runs, epochs);
+  const resumes = resendsAfterFreeze ? of('leaderResumes') : [];
+  const mayBeResent = ({ redelivered, storedAt, startedAt }: Run): boolean =>
+    !redelivered && resumes.some(({ at }) => storedAt <= at && at <= startedAt && startedAt <= at + reach.after);
   const checks: Check[] = [
     { name: 'every publish that resolved is handled by every subscription', violations: completeness.violations },
     {
@@ -78,10 +87,10 @@ export function checkHistory(
     storesOnce
       ? { name: 'an event is stored once, however often it is sent', violations: checkSingleCopies(runs) }
       : { name: 'an event that was sent once is stored once', violations: checkCopies(resolved, runs) },
-    { name: 'first deliveries come in order', violations: checkOrder(runs) },
+    { name: 'first deliveries come in order', violations: checkOrder(runs, mayBeResent) },
     {
       name: 'no process handles an event twice, in sequence or concurrently',
-      violations: checkOnce(runs),
+      violations: checkOnce(runs, mayBeResent),
     },
     {
       name: 'every redelivery of a handled event is explained by a fault',
@@ -163,13 +172,13 @@ function copiesOf(runs: readonly Run[], keyOf: (run: Run) => string): Map<string
   return copies;
 }
 
-function checkOrder(runs: readonly Run[]): string[] {
+function checkOrder(runs: readonly Run[], mayBeResent: (run: Run) => boolean): string[] {
   const latest = new Map<string, number>();
   const violations: string[] = [];
   for (const run of runs.filter(({ redelivered }) => !redelivered)) {
     const stretch = `${subscriptionKey(run)} in ${run.process}#${String(run.incarnation)}, stretch ${String(run.link)}, epoch ${String(run.epoch)}`;
     const before = latest.get(stretch) ?? 0;
-    if (run.sequence <= before)
+    if (run.sequence <= before && !mayBeResent(run))
       violations.push(
         `${stretch}: ${String(run.sequence)} came first after ${String(before)} at ${String(run.startedAt)}`,
       );
@@ -178,11 +187,12 @@ function checkOrder(runs: readonly Run[]): string[] {
   return violations;
 }
 
-function checkOnce(runs: readonly Run[]): string[] {
+function checkOnce(runs: readonly Run[], mayBeResent: (run: Run) => boolean): string[] {
   return [...groupBy(runs, processMessageKey)].flatMap(([key, all]) =>
     all.slice(1).flatMap((run, index) => {
       const before = all[index];
-      return before?.failedAt !== undefined && before.failedAt <= run.startedAt
+      const mayRunAgainAt = before?.failedAt ?? (mayBeResent(run) ? before?.doneAt : undefined);
+      return mayRunAgainAt !== undefined && mayRunAgainAt <= run.startedAt
         ? []
         : [
             `${key}: event ${String(run.id)} ran again at ${String(run.startedAt)} after a run that ${before?.doneAt === undefined ? 'had not ended' : 'was done'}`,

@@ -139,6 +139,7 @@ const freezeLeader: MakeFault = (random) => {
       const leader = await testbed.topology.leader();
       await leader.freeze();
       await quietFor(forMs);
+      testbed.record({ type: 'leaderResumes' });
       leader.thaw();
       await testbed.topology.leader();
     },

@@ -26,6 +26,8 @@ export type HistoryRecord = { readonly at: number } & (
   | { readonly type: 'server'; readonly server: string; readonly state: 'kept' | 'lost' }
   /** The server process has exited. */
   | { readonly type: 'serverGone' }
+  /** A frozen leader is about to resume. */
+  | { readonly type: 'leaderResumes' }
   /** The final metrics of a consumer. */
   | CountersRecord
   /** The server confirmed that everything stored before this moment was delivered to every subscription and acked. */

@@ -78,7 +78,10 @@ const ignored = (await readIgnoredMembers(serverRecordFile)).map(({ client, at, 
   return { type: 'fault', kind: 'leader ignores acks', targets, at, until };
 });
 const history = [...(await readHistory(historyFile)), ...leaderless, ...ignored];
-const found = checkHistory(history, stalls, { storesOnce: broker === 'jetstream' });
+const found = checkHistory(history, stalls, {
+  storesOnce: broker === 'jetstream',
+  resendsAfterFreeze: broker === 'jetstream',
+});
 const { counts } = found;
 // Only the acks of STAN are watched.
 const acks = broker === 'stan' ? [checkAcks(history)] : [];

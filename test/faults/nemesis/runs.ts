@@ -11,6 +11,7 @@ export interface Run {
   readonly epoch: number;
   readonly link: number;
   readonly redelivered: boolean;
+  readonly storedAt: number;
   readonly startedAt: number;
   doneAt: number | undefined;
   failedAt: number | undefined;
@@ -65,8 +66,8 @@ export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map
 }
 
 function toRun(record: HandlerRecord & { readonly at: number }, epochs: Epochs): Run {
-  const { process, incarnation, subscription, id, sequence, link, redelivered, at } = record;
-  const epoch = epochs.storedIn(record.storedAt);
-  const about = { process, incarnation, subscription, id, sequence, epoch, link, redelivered };
+  const { process, incarnation, subscription, id, sequence, link, redelivered, storedAt, at } = record;
+  const epoch = epochs.storedIn(storedAt);
+  const about = { process, incarnation, subscription, id, sequence, epoch, link, redelivered, storedAt };
   return { ...about, startedAt: at, doneAt: undefined, failedAt: undefined };
 }

@@ -110,6 +110,23 @@ describe('the nemesis checker', () => {
     expect(afterFailure.failures()).toEqual([]);
   });
 
+  it('allows a resumed JetStream leader to repeat only first deliveries of older events, and only briefly', () => {
+    const repeat = ({ afterMs = 0, resendsAfterFreeze = true, end = 'done', ...how }) => {
+      const { records } = history()
+        .handled(2, { subscription: 'watch' }, end)
+        .add({ type: 'leaderResumes' })
+        .rest(afterMs)
+        .handled(2, { subscription: 'watch', storedAt: 2_000, ...how });
+      return checkHistory(records, [], { resendsAfterFreeze }).checks.flatMap(({ violations }) => violations);
+    };
+    expect(repeat({})).toEqual([]);
+    expect(repeat({ resendsAfterFreeze: false })).toHaveLength(2);
+    expect(repeat({ afterMs: 7_000 })).toHaveLength(2);
+    expect(repeat({ afterMs: 2_000, storedAt: 4_000 })).toHaveLength(2);
+    expect(repeat({ redelivered: true })).toEqual([expect.stringContaining('after a run that was done')]);
+    expect(repeat({ end: 'none' })).toEqual([expect.stringContaining('after a run that had not ended')]);
+  });
+
   it('detects a redelivery to another process that no fault explains', () => {
     const name = 'every redelivery of a handled event is explained by a fault';
     const again = { process: consumers[1], sequence: 2, redelivered: true };
