@@ -28,10 +28,12 @@ export interface HandlerInfo {
 export interface ClientInfo {
   readonly name: string;
   readonly contract: ContractRules;
+  /** Nest 10 takes its registration for an earlier one, but each has created its own schemas. */
+  readonly isRepeat?: boolean;
 }
 
 /** A request with a contract, which a handler receives or a client sends. */
-export interface RequestInfo {
+export interface RequestInfo extends Pick<ClientInfo, 'isRepeat'> {
   readonly action: 'send' | 'receive';
   /** `Class.method` of the handler, or the name of the client. */
   readonly name: string;
@@ -56,7 +58,7 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
   let unreadClients = 0;
   const modules = omitRepeatedRegistrations([...getModules(app).values()]);
   const server = getHandlerDefaults(modules, defaults);
-  for (const module of modules) {
+  for (const [index, module] of modules.entries()) {
     const methods = [...module.controllers.values()].flatMap(({ metatype }) =>
       typeof metatype === 'function' ? findHandlers(metatype as ControllerClass) : [],
     );
@@ -67,8 +69,10 @@ export function readAppMetadata(app: INestApplicationContext, defaults: StanSubs
     const provided = (provider?.instance ?? undefined) as ClientContract | undefined;
     if (provider !== undefined && provided === undefined) unreadClients += 1;
     const client = toClientInfo(provided);
-    if (client !== undefined) clients.push(client);
-    requests.push(...listSentRequests(provided?.name ?? 'default', provided?.requests));
+    const isRepeat = modules.slice(0, index).some((other) => areRepeats(module, other));
+    if (client !== undefined) clients.push({ ...client, isRepeat });
+    for (const request of listSentRequests(provided?.name ?? 'default', provided?.requests))
+      requests.push({ ...request, isRepeat });
   }
   return { handlers, clients, requests, unreadClients };
 }

@@ -1,4 +1,5 @@
 import type { INestApplicationContext } from '@nestjs/common';
+import { isDeepStrictEqual } from 'node:util';
 import { isClass, isStandardSchema } from '../core/payload/checkers.js';
 import type { ContractRules } from '../core/payload/contract-rules.js';
 import type { RequestPart, RequestRules } from '../core/payload/request-rules.js';
@@ -157,29 +158,27 @@ class DocumentWriter {
     });
   }
 
-  addClient({ name, contract }: AppMetadata['clients'][number]): void {
+  addClient({ name, contract, isRepeat }: AppMetadata['clients'][number]): void {
     for (const subject of contract.subjects) {
       const newest = this.addMessage(subject, contract, contract.getVersions(subject).length);
-      this.addOperation(`send.${name}.${toId(subject)}`, {
-        action: 'send',
-        channel: this.channelRef(subject),
-        messages: [newest],
-      });
+      const operation = { action: 'send', channel: this.channelRef(subject), messages: [newest] } as const;
+      this.addOperation(`send.${name}.${toId(subject)}`, operation, isRepeat);
     }
   }
 
-  addRequest({ action, name, queueGroup, rules }: RequestInfo): void {
+  addRequest({ action, name, queueGroup, rules, isRepeat }: RequestInfo): void {
     const { subject } = rules;
     const channel = this.getChannelId(subject);
     const inbox = (this.inboxId ??= this.addChannel('inbox', inboxAddress));
-    this.addOperation(`${action}.${name}.${toId(subject)}`, {
+    const operation: AsyncApiOperation = {
       action,
       channel: this.channelRef(subject),
       messages: [this.addRequestMessage(channel, rules, 'request')],
       reply: { channel: { $ref: `#/channels/${inbox}` }, messages: [this.addRequestMessage(inbox, rules, 'reply')] },
       ...(action === 'receive' && { title: name }),
       ...(queueGroup !== undefined && { bindings: { nats: { queue: queueGroup } } }),
-    });
+    };
+    this.addOperation(`${action}.${name}.${toId(subject)}`, operation, isRepeat);
   }
 
   write({ info, servers }: AsyncApiOptions): AsyncApiDocument {
@@ -265,9 +264,12 @@ class DocumentWriter {
     }
   }
 
-  private addOperation(id: string, operation: AsyncApiOperation): void {
+  private addOperation(id: string, operation: AsyncApiOperation, isRepeat = false): void {
     let unique = id;
-    for (let next = 2; this.operations.has(unique); next += 1) unique = `${id}.${next}`;
+    for (let next = 2; this.operations.has(unique); next += 1) {
+      if (isRepeat && isDeepStrictEqual(this.operations.get(unique), operation)) return;
+      unique = `${id}.${next}`;
+    }
     this.operations.set(unique, operation);
   }
 

@@ -14,6 +14,7 @@ export type NestModule = NonNullable<ReturnType<ModulesContainer['get']>>;
  */
 export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): DynamicModule {
   if (!isNest10()) return module;
+  // As of the last serialization, since the next app of a process may use the registration differently.
   let wasChanged = false;
   const { imports = [], providers = [] } = module;
   // Nest merges this import regardless of the details.
@@ -29,9 +30,8 @@ export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): 
   function toJSON(this: Partial<DynamicModule>): object {
     // Nest serializes a module without its class, and the modules that it imports with theirs.
     const isImport = this.module !== undefined;
-    const isChanged = !isDeepStrictEqual({ ...this, module: module.module }, build());
-    wasChanged ||= isChanged;
-    return { ...this, toJSON: undefined, hidden: isImport || isChanged ? undefined : hidden };
+    wasChanged = !isDeepStrictEqual({ ...this, module: module.module }, build());
+    return { ...this, toJSON: undefined, hidden: isImport || wasChanged ? undefined : hidden };
   }
   return build();
 }

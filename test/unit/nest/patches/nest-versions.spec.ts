@@ -110,6 +110,13 @@ describe('two registrations', () => {
     expect(new Set((await injectClients([first, second.imports[0]])).clients).size).toBe(2);
   });
 
+  it('share a client only on Nest 10 even if an earlier app has used a changed copy', async () => {
+    const first = registerAsync(fixed);
+    await createApp({ imports: [{ ...first, global: true }] });
+    const { clients } = await injectClients([first, registerAsync(fixed)]);
+    expect(new Set(clients).size).toBe(nestMajor < 11 ? 1 : 2);
+  });
+
   it('keep their own clients if the app has given them different module classes', async () => {
     const { clients } = await injectClients(
       [1, 2].map(() => ({ ...registerAsync({ ...fixed, serializer: createSerializer() }), module: moduleOf({}) })),
@@ -214,6 +221,11 @@ describe('two registrations', () => {
     ['repeat register()', () => StanModule.register({ ...fixed, contract, driver: jetstream() }), 1],
     ['repeat registerAsync()', () => StanModule.registerAsync({ contract, useFactory: () => fixed }), 1],
     ['repeat forRootAsync()', () => StanModule.forRootAsync({ contract, useFactory: () => ({ service: 'a' }) }), 1],
+    [
+      'each create the same contract',
+      () => StanModule.register({ ...fixed, contract: defineEvents({ placed: z.number() }) }),
+      1,
+    ],
     ['have two client ids', (clientId) => StanModule.register({ ...fixed, contract, clientId }), 2],
     ['inject different providers', registerInjected, 2],
   ])('have one AsyncAPI operation per distinct registration on Nest 10 if they %s', async (_, register, count) => {
