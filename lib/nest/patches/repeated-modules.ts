@@ -14,42 +14,34 @@ export type NestModule = NonNullable<ReturnType<ModulesContainer['get']>>;
  */
 export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): DynamicModule {
   if (!isNest10()) return module;
-  // As of the last serialization, since the next app of a process may use the registration differently.
-  let wasChanged = false;
-  const { imports = [], providers = [] } = module;
   // Nest merges this import regardless of the details.
   const mergeKey = { module: MergeKeyModule, providers: [{ provide: mergeKeyToken, useValue: true }], of: module };
-  const marker = { provide: wasChangedToken, useValue: () => wasChanged };
   const build = (): DynamicModule & { toJSON: unknown } => ({
     ...module,
-    imports: [...imports, mergeKey],
-    providers: [...providers, marker],
+    imports: [...(module.imports ?? []), mergeKey],
+    providers: [...(module.providers ?? [])],
     toJSON,
   });
 
   function toJSON(this: Partial<DynamicModule>): object {
     // Nest serializes a module without its class, and the modules that it imports with theirs.
-    const isImport = this.module !== undefined;
-    wasChanged = !isDeepStrictEqual({ ...this, module: module.module }, build());
-    return { ...this, toJSON: undefined, hidden: isImport || wasChanged ? undefined : hidden };
+    if (this.module !== undefined) return { ...this, toJSON: undefined };
+    if (isDeepStrictEqual({ ...this, module: module.module }, build())) return { ...this, toJSON: undefined, hidden };
+    // This object is Nest's own copy, from which it builds the module, so the app's objects stay as they are.
+    this.imports = this.imports?.filter((imported) => imported !== mergeKey) ?? [];
+    return { ...this, toJSON: undefined };
   }
   return build();
 }
 
 /** Whether two modules are separate only because of `keepOnlyItselfDistinct()`. */
 export function areRepeats(first: NestModule, second: NestModule): boolean {
-  const mergeKey = findMergeKey(first);
-  return mergeKey !== undefined && mergeKey === findMergeKey(second) && first.metatype === second.metatype;
-}
-
-function findMergeKey({ providers, imports }: NestModule): NestModule | undefined {
-  const wasChanged = providers.get(wasChangedToken)?.instance as (() => boolean) | undefined;
-  return wasChanged?.() === false ? [...imports].find((module) => module.providers.has(mergeKeyToken)) : undefined;
+  const mergeKey = [...first.imports].find(({ providers }) => providers.has(mergeKeyToken));
+  return mergeKey !== undefined && second.imports.has(mergeKey) && first.metatype === second.metatype;
 }
 
 // The command reads an app that has loaded another copy of this package.
 const mergeKeyToken = Symbol.for('nestjs-stan.mergeKey');
-const wasChangedToken = Symbol.for('nestjs-stan.wasChanged');
 
 // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- Nest identifies a module by its class
 class MergeKeyModule {}

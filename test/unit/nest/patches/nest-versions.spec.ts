@@ -117,6 +117,12 @@ describe('two registrations', () => {
     expect(new Set(clients).size).toBe(nestMajor < 11 ? 1 : 2);
   });
 
+  it('do not share the client of a changed copy in the same app', async () => {
+    const original = registerAsync(fixed);
+    const { clients } = await injectClients([{ ...original, controllers: [] }, original, registerAsync(fixed)]);
+    expect(clients.map((client) => clients.indexOf(client))).toEqual(nestMajor < 11 ? [0, 1, 1] : [0, 1, 2]);
+  });
+
   it('keep their own clients if the app has given them different module classes', async () => {
     const { clients } = await injectClients(
       [1, 2].map(() => ({ ...registerAsync({ ...fixed, serializer: createSerializer() }), module: moduleOf({}) })),
