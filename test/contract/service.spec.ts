@@ -195,7 +195,8 @@ contract('a forRoot() service', (t) => {
       options: { service: fresh('tickets') },
       controllers: [Orders],
       start: async (app) => {
-        app.connectMicroservice({ transport: Transport.TCP, options: { host: '127.0.0.1', port: 0 } });
+        // Nest 10 replaces the number 0 with its default port, 3000.
+        app.connectMicroservice({ transport: Transport.TCP, options: { host: '127.0.0.1', port: '0' } });
         await startService(app, 0, '127.0.0.1');
       },
     });

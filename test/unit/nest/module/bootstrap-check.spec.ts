@@ -33,7 +33,8 @@ const allOnce = [once, once, once, once, once, quiet];
 const allQuiet = [quiet, quiet, quiet, quiet, quiet, quiet];
 const withoutDefaults = [useModule, useModule, once, once, once, quiet];
 
-const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: 0 } };
+// Nest 10 replaces the number 0 with its default port, 3000.
+const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: '0' } };
 
 /** The statements of a main.ts. The first creates the app. */
 const steps = {
