@@ -9,7 +9,7 @@ import { fresh } from '../support/fresh.js';
 import { natsServerMinor } from '../support/real-server.js';
 import { collectingLogger, moduleOf } from '../support/stan-app.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
-import { eventually, latch, quietFor } from '../support/wait.js';
+import { eventually, latch, nextTurn, quietFor } from '../support/wait.js';
 
 contract('shutdown', (t) => {
   it('G51 waits for running handlers and their acks before closing', async () => {
@@ -332,6 +332,9 @@ contract('shutdown', (t) => {
       proxy.refuse();
       await eventually(() => proxy.acceptedCount > firstAttempts, { what: 'an attempt to reconnect' });
       await app.close();
+      // An attempt from before the close may still wait in the proxy's accept queue. One turn may skip the poll phase.
+      await nextTurn();
+      await nextTurn();
       const attempts = proxy.acceptedCount;
       await t.pass(500);
       expect(proxy.acceptedCount).toBe(attempts);
