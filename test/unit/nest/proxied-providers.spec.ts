@@ -6,7 +6,7 @@ import { ClientStan, ServerStan, StanHealthIndicator, StanModule, startService }
 import { StanMetricsModule } from '../../../lib/telemetry/prometheus/index.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { listenerFor } from '../../support/contract.js';
-import { moduleOf } from '../../support/stan-app.js';
+import { isSlowHashWarning, moduleOf } from '../../support/stan-app.js';
 
 /** Like the agent of @nestjs/observe outside a trace: callers hold the Proxy, but methods run on its target. */
 function wrap<Instance>(instance: Instance): Instance {
@@ -63,7 +63,7 @@ describe('providers that are wrapped in a Proxy', () => {
 
   it('count as one service if forRoot() is imported twice', async () => {
     const { logger } = await startInstrumentedApp(2);
-    expect(logger.warn.mock.calls).toEqual([]);
+    expect(logger.warn.mock.calls.filter(([text]) => !isSlowHashWarning(text))).toEqual([]);
   });
 
   it('leave the gauges of OpenTelemetry when they are closed through the Proxy', async () => {

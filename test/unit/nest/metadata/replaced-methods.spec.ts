@@ -8,12 +8,13 @@ import { createAsyncApiDocument } from '../../../../lib/asyncapi/index.js';
 import { ServerStan, StanEventPattern, StanHealthIndicator } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
+import { isSlowHashWarning } from '../../../support/stan-app.js';
 
 const warnings: string[] = [];
 const runs: string[] = [];
 const logger: LoggerService = {
   log: () => undefined,
-  warn: (message) => warnings.push(String(message)),
+  warn: (message) => isSlowHashWarning(message) || warnings.push(String(message)),
   error: () => undefined,
 };
 

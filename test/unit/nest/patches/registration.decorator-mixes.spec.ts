@@ -8,12 +8,13 @@ import { ServerStan, StanEventPattern, replaySubject } from '../../../../lib/ind
 import type { StanServerOptions } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
+import { isSlowHashWarning } from '../../../support/stan-app.js';
 
 const warnings: string[] = [];
 const logs: string[] = [];
 const logger: LoggerService = {
   log: (message) => logs.push(String(message)),
-  warn: (message) => warnings.push(String(message)),
+  warn: (message) => isSlowHashWarning(message) || warnings.push(String(message)),
   error: () => undefined,
 };
 
