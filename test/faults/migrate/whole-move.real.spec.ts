@@ -2,9 +2,11 @@ import { expect, it } from 'vitest';
 import { pauseFor, systemClock } from '../../../lib/core/util/clock.js';
 import { finishMove } from '../../../lib/migrate/finish-move.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';
+import { listServices } from '../../../lib/migrate/positions/list-services.js';
 import { moveService, moveServiceBack } from '../../../lib/migrate/positions/move-service.js';
 import { readChannels } from '../../../lib/migrate/endpoints/channel-state.js';
 import type { Endpoints } from '../../../lib/migrate/endpoints/endpoints.js';
+import { MigrationError } from '../../../lib/migrate/endpoints/migration.error.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
 import { getSeeds } from '../../support/scope.js';
@@ -56,11 +58,16 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
       if ((await readChannels(endpoints)).some(({ stream, behind }) => stream === undefined || behind > 0))
         throw new Error('not level');
     });
-    for (const service of services) {
+    const stoppedAt = new Map<string, number>();
+    const move = async (service: Service) => {
+      stoppedAt.set(service.name, performance.now());
       await service.stop();
       await commands.run(`service ${service.name}`, (endpoints) => moveService(endpoints, service.selection, ignore));
+      await service.start('jetstream');
+    };
+    for (const service of services) {
+      await move(service);
       if (random() < 0.4) {
-        await service.start('jetstream');
         await quietFor(between(random, 0, 2_000));
         await service.stop();
         await commands.run(`back ${service.name}`, (endpoints) =>
@@ -68,12 +75,16 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
         );
         await service.start('stan');
         await quietFor(between(random, 0, 2_000));
-        await service.stop();
-        await commands.run(`service ${service.name}`, (endpoints) => moveService(endpoints, service.selection, ignore));
+        await move(service);
       }
-      await service.start('jetstream');
     }
-    await commands.run('open', openStreams);
+    // A new STAN leader may have an older position, and `open` then asks to move that service again [STAN-FO-11].
+    const hasNewLeader = (name: string) => servers.hasElectedOnStanSince(stoppedAt.get(name) ?? Infinity);
+    for (;;) {
+      const names = await commands.run('open', (endpoints) => openOrListUnmoved(endpoints, hasNewLeader));
+      if (names.length === 0) break;
+      for (const service of services) if (names.includes(service.name)) await move(service);
+    }
     for (const publisher of publishers) await publisher.restart('jetstream');
     await commands.run('finish', finishMove);
     killer.abort();
@@ -94,6 +105,21 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
 );
 
 const ignore = (): void => undefined;
+
+/** Returns the names of the services that keep the streams closed, if all of them are excused. */
+async function openOrListUnmoved(endpoints: Endpoints, isExcused: (name: string) => boolean): Promise<string[]> {
+  try {
+    await openStreams(endpoints);
+    return [];
+  } catch (error) {
+    if (!(error instanceof MigrationError) || error.problem !== 'too-early') throw error;
+    const { services } = await listServices(endpoints);
+    const unmoved = services.filter(({ positions }) => positions.some(({ location }) => location !== 'moved'));
+    const names = unmoved.map(({ name }) => name);
+    if (names.length === 0 || !names.every(isExcused)) throw error;
+    return names;
+  }
+}
 
 async function verify(endpoints: Endpoints): Promise<void> {
   const channels: VerifiedChannel[] = [];

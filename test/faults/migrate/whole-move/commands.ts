@@ -71,7 +71,7 @@ export class KilledCommands {
   }
 
   /** `work` is killed at most once, and then retried while a server is down or a copy lags. */
-  async run(name: string, work: (endpoints: Endpoints) => Promise<unknown>): Promise<void> {
+  async run<Result>(name: string, work: (endpoints: Endpoints) => Promise<Result>): Promise<Result> {
     this.note(name);
     if (this.random() < 0.5) {
       const afterMs = between(this.random, 10, 3_000);
@@ -80,8 +80,9 @@ export class KilledCommands {
     }
     for (let tries = 1; ; tries += 1) {
       try {
-        this.note(`${name}: ${JSON.stringify(await Promise.race([this.migration.run(work), this.crashed()]))}`);
-        return;
+        const result = await Promise.race([this.migration.run(work), this.crashed()]);
+        this.note(`${name}: ${JSON.stringify(result)}`);
+        return result;
       } catch (error) {
         this.note(`${name}: ${String(error)}`);
         if (tries === maxAttempts || this.crash.isOpen()) throw error;

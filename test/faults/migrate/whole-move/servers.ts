@@ -70,6 +70,10 @@ export class MoveServers {
     return this.groups[side].leader !== undefined;
   }
 
+  hasElectedOnStanSince(time: number): boolean {
+    return this.kills.some(({ side, isOneOfSeveral, backAt }) => side === 'stan' && isOneOfSeveral && backAt > time);
+  }
+
   /** Kills the server, or the cluster's leader, and restarts it after a delay. */
   kill(side: Side, awayMs: number): Promise<void> {
     this.lastKill = this.lastKill.then(() => this.killNow(side, awayMs));
