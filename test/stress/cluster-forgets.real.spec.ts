@@ -13,7 +13,7 @@ import type { Topology } from '../support/topologies.js';
 import { startTopology } from '../support/topologies.js';
 import { eventually, quietFor } from '../support/wait.js';
 
-const attempts = 6;
+const attempts = 20;
 const ackWaitMs = 2_000;
 /** The leader replicates deliveries and acks every second. */
 const replicationMs = 1_000;
