@@ -110,17 +110,25 @@ export class GroupPresence {
   private async announce(connection: NatsConnection): Promise<void> {
     const hadPeers = this.peers.size > 0;
     this.peers = new Set();
+    let hasReceived = false;
     try {
       const reply = connection.request(this.subject, `join ${this.host.id}`, { timeout: joinTimeoutMs });
       // After the request, so that the server does not count this subscription as a responder.
       const subscription = connection.subscribe(this.subject, {
         callback: (error, message) => {
-          if (error === null) this.receive(message);
+          if (error !== null) return;
+          hasReceived = true;
+          this.receive(message);
         },
       });
       this.subscription = subscription;
       const isComplete = await reply.then(
-        () => true,
+        (message) => {
+          // A busy server may pass on the member's announcement before it has registered the subscription. If the
+          // subscription has had a message, that may be the member's "leave", which is newer than this reply.
+          if (!hasReceived) this.updatePeers(message);
+          return true;
+        },
         (error: unknown) => isNoResponders(error) && !hadPeers,
       );
       if (this.subscription !== subscription) return;
@@ -134,12 +142,17 @@ export class GroupPresence {
 
   private receive(message: NatsMessage): void {
     for (const listener of this.listeners) listener(message);
-    if (message.data.length > maxMessageBytes) return;
+    if (this.updatePeers(message) === 'join') void this.welcome(message.reply);
+  }
+
+  /** Returns the action if the message is from another member. */
+  private updatePeers(message: NatsMessage): string | undefined {
+    if (message.data.length > maxMessageBytes) return undefined;
     const [action, id] = message.string().split(' ');
-    if (id === undefined || id === this.host.id) return;
+    if (id === undefined || id === this.host.id) return undefined;
     if (action === 'leave') this.peers.delete(id);
     else if (this.peers.size < maxPeers) this.peers.add(id);
-    if (action === 'join') void this.welcome(message.reply);
+    return action;
   }
 
   private async welcome(reply: string | undefined): Promise<void> {
