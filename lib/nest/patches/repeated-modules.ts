@@ -28,7 +28,8 @@ export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): 
     if (this.module !== undefined) return { ...this, toJSON: undefined };
     if (isDeepStrictEqual({ ...this, module: module.module }, build())) return { ...this, toJSON: undefined, hidden };
     // This object is Nest's own copy, from which it builds the module, so the app's objects stay as they are.
-    this.imports = this.imports?.filter((imported) => imported !== mergeKey) ?? [];
+    // Unlike an assignment, this does not throw if an app serializes a frozen copy itself.
+    Reflect.set(this, 'imports', this.imports?.filter((imported) => imported !== mergeKey) ?? []);
     return { ...this, toJSON: undefined };
   }
   return build();

@@ -306,6 +306,11 @@ describe('on every version of Nest', () => {
     expect(record).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ guid: expect.any(String) }));
   });
 
+  it('a frozen copy of a registration can be serialized without its class', () => {
+    const copy = Object.freeze({ ...registerAsync({ clusterId: 'shop' }), module: undefined, global: true });
+    expect(JSON.parse(JSON.stringify(copy))).toMatchObject({ global: true });
+  });
+
   it('the start names a controller that is listed in two modules', async () => {
     const controllers = [listenerFor('placed', {}, () => undefined)];
     const stan = StanModule.forRoot({ service: 'orders', ...(await startBroker()) });
