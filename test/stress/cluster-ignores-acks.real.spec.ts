@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { fresh } from '../support/fresh.js';
 import { createStanMonitor } from '../support/monitoring.js';
+import type { RawClient } from '../support/raw-client.js';
 import { connectRawClient } from '../support/raw-client.js';
 import { findRealServer } from '../support/real-server.js';
 import type { Topology } from '../support/topologies.js';
@@ -10,7 +11,8 @@ import { eventually, quietFor } from '../support/wait.js';
 import { DriverHarness } from '../unit/drivers/stan/driver-harness.js';
 
 const attempts = 6;
-/** A new leader redelivers all pending events as part of its promotion, so this many prolong it. */
+/** A new leader redelivers all pending events as part of its promotion, so these holders prolong it. */
+const holderCount = 20;
 const heldCount = 15_000;
 const batchSize = 500;
 const heldAckWaitMs = 10_000;
@@ -46,11 +48,14 @@ async function subscribeDuringPromotion(topology: Topology, subject: string) {
   for (const text of ['1', '2', '3']) await raw.publish(subject, text);
 
   const held = fresh('held');
-  const options = raw.stan.subscriptionOptions().setDeliverAllAvailable().setManualAckMode(true);
-  const holder = raw.stan.subscribe(held, options.setAckWait(heldAckWaitMs).setMaxInFlight(heldCount));
   // In batches, since the raw client gives up on a publish that has waited for 30 s.
   for (let sent = 0; sent < heldCount; sent += batchSize)
     await Promise.all(Array.from({ length: batchSize }, () => raw.publish(held, 'held')));
+  // The oldest subscription gets the first redelivery, which shows that the promotion has begun.
+  const sentinel = await holdEvents(raw, held, 1);
+  // This connection ends with the leader, so its redeliveries delay neither this process nor Raft's messages.
+  const holder = await connectRawClient({ url: leader.url, clusterId });
+  for (let count = 0; count < holderCount; count += 1) await holdEvents(holder, held, heldCount);
   const harness = new DriverHarness(follower!.port, { clusterId, connectTimeoutMs: 10_000, pingIntervalMs: 60_000 });
   await harness.driver.connect();
   // Deliveries are replicated every second.
@@ -60,10 +65,20 @@ async function subscribeDuringPromotion(topology: Topology, subject: string) {
   await leader.kill();
   await third!.freeze();
   await quietFor(heldAckWaitMs);
-  const redelivered = new Promise((resolve) => holder.once('message', resolve));
+  const redelivered = new Promise((resolve) => sentinel.once('message', resolve));
   third!.thaw();
   await redelivered;
   const request = { subject, durableName: 'durable', ackWaitMs: 1_000, maxInFlight: 1, manualAck: false };
   const { messages } = await harness.subscribe(request);
   return { harness, messages };
+}
+
+/** Subscribes, and waits until `count` events have arrived. They are never acked. */
+async function holdEvents({ stan }: RawClient, subject: string, count: number) {
+  const options = stan.subscriptionOptions().setDeliverAllAvailable().setManualAckMode(true);
+  const subscription = stan.subscribe(subject, options.setAckWait(heldAckWaitMs).setMaxInFlight(count));
+  let receivedCount = 0;
+  subscription.on('message', () => (receivedCount += 1));
+  await eventually(() => receivedCount >= count, { what: 'the held events', timeoutMs: 60_000 });
+  return subscription;
 }
