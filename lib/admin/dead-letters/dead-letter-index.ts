@@ -1,4 +1,6 @@
 import type { Driver } from '../../core/driver/driver.js';
+import { isSameEvent } from '../../core/driver/same-channel.js';
+import type { EventIdentity } from '../../core/driver/same-channel.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { Mutex } from '../../core/util/synchronization.js';
 import { ReadError } from '../../drivers/shared/read-events.js';
@@ -22,7 +24,7 @@ export class DeadLetterIndex {
   private queuedRefresh: Promise<void> | undefined;
   /** The arguments of the latest call to `refresh()`. */
   private latest: { readonly driver: Driver; readonly channel: ChannelCounters | undefined } | undefined;
-  private lastRead: MessageId | undefined;
+  private lastRead: EventIdentity | undefined;
   /** The channel's counters at the last complete refresh. While they are unchanged, a refresh reads nothing. */
   private counters: string | undefined;
   /** The next refresh reads the channel even if its counters are unchanged. */
@@ -99,9 +101,9 @@ export class DeadLetterIndex {
     this.counters = counters;
   }
 
-  private async readNew(driver: Driver, last: MessageId): Promise<void> {
+  private async readNew(driver: Driver, last: EventIdentity): Promise<void> {
     const { lastRead } = this;
-    if (lastRead !== undefined && isSameMessage(lastRead, last)) return;
+    if (lastRead !== undefined && isSameEvent(lastRead, last)) return;
     if (lastRead !== undefined && lastRead.sequence <= last.sequence && (await this.resume(driver, lastRead, last)))
       return;
     this.clear();
@@ -109,12 +111,12 @@ export class DeadLetterIndex {
   }
 
   /** Reads on from `from`. Returns false, and adds nothing, if the channel no longer has that message. */
-  private async resume(driver: Driver, from: MessageId, last: MessageId): Promise<boolean> {
+  private async resume(driver: Driver, from: EventIdentity, last: EventIdentity): Promise<boolean> {
     let isSameChannel: boolean | undefined;
     await scanMessages(driver, this.subject, {
       startAt: { sequence: from.sequence },
       onMessage: (message) => {
-        isSameChannel ??= isSameMessage(message, from);
+        isSameChannel ??= isSameEvent(message, from);
         if (isSameChannel) this.add(message);
       },
       isLast: ({ sequence }) => sequence >= last.sequence || isSameChannel === false,
@@ -124,7 +126,7 @@ export class DeadLetterIndex {
   }
 
   /** Reads the dead letters that the table has skipped while it was full. */
-  private async refill(driver: Driver, last: MessageId): Promise<void> {
+  private async refill(driver: Driver, last: EventIdentity): Promise<void> {
     try {
       for (let sequence; (sequence = this.table.beginRefill()) !== undefined;)
         await this.read(driver, { sequence }, last);
@@ -134,7 +136,7 @@ export class DeadLetterIndex {
     }
   }
 
-  private read(driver: Driver, startAt: 'first' | { readonly sequence: number }, last: MessageId): Promise<void> {
+  private read(driver: Driver, startAt: 'first' | { readonly sequence: number }, last: EventIdentity): Promise<void> {
     return scanMessages(driver, this.subject, {
       startAt,
       onMessage: (message) => this.add(message),
@@ -159,12 +161,6 @@ export class DeadLetterIndex {
 }
 
 type ChannelCounters = Pick<ChannelInfo, 'events' | 'bytes' | 'firstSequence' | 'lastSequence' | 'isShared'>;
-
-type MessageId = Pick<StoredMessage, 'sequence' | 'timestampNs'>;
-
-function isSameMessage(a: MessageId, b: MessageId): boolean {
-  return a.sequence === b.sequence && a.timestampNs === b.timestampNs;
-}
 
 /** The indexes of all queues that were read. */
 export class DeadLetterIndexes {

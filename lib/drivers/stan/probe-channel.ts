@@ -1,4 +1,5 @@
 import { createProbeRequest } from '../../core/driver/driver.js';
+import type { EventIdentity } from '../../core/driver/same-channel.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { probeAckWaitSecs } from '../../core/reports/channel-info.js';
@@ -6,8 +7,6 @@ import { afterRealTime, setImmediate } from '../../core/util/clock.js';
 import { MsgProto } from './msg-proto.js';
 import { toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
-
-type ProbedEvent = Pick<MsgProto, 'sequence' | 'timestampNs'>;
 
 /**
  * Opens a temporary subscription, waits up to `waitMs` for its first event, and closes it. A timeout does not end the
@@ -19,9 +18,9 @@ export async function probeChannel(
   subject: string,
   startAt: StartAt,
   waitMs = 0,
-): Promise<ProbedEvent | undefined> {
+): Promise<EventIdentity | undefined> {
   const { clientId, connectTimeoutMs } = session.options;
-  let event = undefined as ProbedEvent | undefined;
+  let event = undefined as EventIdentity | undefined;
   let onEvent = (): void => undefined;
   const request = { ...createProbeRequest(subject, 'new'), ackWaitMs: probeAckWaitSecs * 1_000 };
   const native = session.subscribe(request, startAt, (bytes, from, to) => {

@@ -1,6 +1,7 @@
 import type { Message } from 'node-nats-streaming';
 
 import type { DriverMessage, DriverSubscription, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import { compareChannel } from '../../core/driver/same-channel.js';
 import type { StanError } from '../../core/errors/base.js';
 import {
   CloseTimeoutError,
@@ -218,9 +219,9 @@ export class StanSubscription implements DriverSubscription {
     if (lastSequence === 0 || (serverChanged && request.queueGroup === undefined)) return serverChanged;
     const waitMs = serverChanged && session.isAtEmbeddedBroker() ? embeddedSilenceMs : this.options.connectTimeoutMs;
     const event = await probeChannel(session, request.subject, { sequence: lastSequence }, waitMs);
-    // The limits have dropped that event, so there is nothing to compare.
-    if (event !== undefined && event.sequence > lastSequence) return serverChanged;
-    return event?.sequence !== lastSequence || event.timestampNs !== lastTimestampNs;
+    const channel = compareChannel({ sequence: lastSequence, timestampNs: lastTimestampNs }, event);
+    // If the events have only expired, starting over in a silent channel repeats nothing.
+    return channel === 'unknown' ? serverChanged || event === undefined : channel === 'replaced';
   }
 
   private confirmation(attachment: Attachment): Promise<void> {
