@@ -119,6 +119,21 @@ export default tseslint.config(
     },
   },
   {
+    files: ['lib/**/*.ts'],
+    ignores: ['lib/drivers/jetstream/ack-floor.ts'],
+    rules: {
+      'no-restricted-syntax': [
+        'error',
+        ...conventions,
+        {
+          selector:
+            "MemberExpression:matches([property.name='ack_floor'], [property.value='ack_floor']), ObjectPattern > Property[key.name='ack_floor']",
+          message: 'ack_floor says nothing until the first ack: use drivers/jetstream/ack-floor.ts.',
+        },
+      ],
+    },
+  },
+  {
     // The broker's state classes guard their own invariants, so other code must not write their fields.
     files: ['lib/broker/streaming/state/**/*.ts'],
     rules: {

@@ -1,5 +1,6 @@
 import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
+import { getMinAckFloor } from '../drivers/jetstream/ack-floor.js';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../stan-monitoring/channel-limits.js';
 import type { ChannelLimits, Clientz } from '../stan-monitoring/index.js';
@@ -16,7 +17,6 @@ import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
 import { assertLeader } from './endpoints/same-system.js';
 import { estimateMaxBytes } from './endpoints/stream-size.js';
 import { isOwnClient } from './endpoints/tool-names.js';
-import type { FoundConsumer } from './positions/moved-consumer.js';
 import { assertPreflight } from './preflight/preflight.js';
 
 /** How long STAN must receive no events. */
@@ -179,7 +179,7 @@ async function isReadBeyond(
   for await (const { items, missing } of jetstream.api.listConsumers(name)) {
     // The position of a consumer is unknown while its server is down.
     if (missing.length > 0) return false;
-    for (const consumer of items) readTo = Math.min(readTo, (consumer as FoundConsumer).ack_floor.stream_seq);
+    for (const consumer of items) readTo = Math.min(readTo, getMinAckFloor(consumer));
   }
   const left = lastSequence - readTo;
   return fits(left, left * (bytes / messages) * sizeMargin);

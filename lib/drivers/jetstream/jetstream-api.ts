@@ -128,16 +128,6 @@ export function holds({ subjects = [] }: Pick<StreamConfig, 'subjects'>, subject
   return subjects.some((pattern) => covers(pattern, subject));
 }
 
-/**
- * The sequence of the last event delivered to a consumer. nats-server 2.10 advances `delivered`, but not the ack floor,
- * past events that a full stream dropped before delivery. Its ack floor is 0 until the first ack, wherever the
- * consumer has started.
- */
-export function getLastDelivered({ delivered, ack_floor: ackFloor, num_ack_pending: unacked }: ConsumerInfo): number {
-  const isAllAcked = unacked === 0 && ackFloor !== undefined && ackFloor.stream_seq > 0;
-  return isAllAcked ? Math.min(delivered.stream_seq, ackFloor.stream_seq) : delivered.stream_seq;
-}
-
 /** The server's clock at the time of a response. Use it for every time that the server interprets or has written. */
 export function getServerTimeMs({ ts }: { readonly ts?: string | undefined }): number {
   return ts === undefined ? Date.now() : Date.parse(ts);

@@ -7,16 +7,10 @@ import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../../core
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
+import { getLastAckTime, getLastDelivered, getMinAckFloor } from './ack-floor.js';
 import { estimateUnsentSinceMs, getDroppedBeforeMs } from './retention-limits.js';
 import { isScheduleStream } from './delayed/schedule.js';
-import {
-  getServerTimeMs,
-  holds,
-  isMissing,
-  JetStreamApiError,
-  getLastDelivered,
-  unlessMissing,
-} from './jetstream-api.js';
+import { getServerTimeMs, holds, isMissing, JetStreamApiError, unlessMissing } from './jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
 import { copiedChannelKey, stageKey, toStreamName } from './jetstream-streams.js';
 import { consumerMetadata, getConsumerOwner } from './reading/service-consumer.js';
@@ -294,7 +288,7 @@ function estimateGrowth(stream: StreamInfo): { readonly bytesPerDay?: number } {
 }
 
 function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number): SubscriptionDetails {
-  const { config, num_pending: behind, num_ack_pending: unacked, paused = false, ack_floor: ackFloor } = consumer;
+  const { config, num_pending: behind, num_ack_pending: unacked, paused = false } = consumer;
   const { max_ack_pending: maxInFlight, ack_wait: ackWait } = config;
   const { queueGroup, durableName, clientId } = getConsumerOwner(consumer);
   const isOffline = !hasActiveReader(consumer);
@@ -312,9 +306,9 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     lost: Math.max(0, dropped - lastSent),
     lastSent,
     isDurable: durableName !== undefined,
-    ...(ackFloor !== undefined && { handledUpTo: ackFloor.stream_seq }),
+    handledUpTo: getMinAckFloor(consumer),
     isStalled: !isOffline && maxInFlight > 0 && unacked >= maxInFlight,
-    sinceAckMs: getServerTimeMs(consumer) - Date.parse(ackFloor?.last_active ?? consumer.created),
+    sinceAckMs: getServerTimeMs(consumer) - Date.parse(getLastAckTime(consumer) ?? consumer.created),
     acksTimedForMs: getServerTimeMs(consumer) - Date.parse(getAcksTimedSince(consumer)),
     redelivered: consumer.num_redelivered ?? 0,
     deliveries: consumer.delivered.consumer_seq,
@@ -339,9 +333,10 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
  * without `leader_since`, such as 2.10, only show the last delivery, whose time an in-progress ack also renews.
  * Source: nats-server 2.15.2 server/jetstream_cluster.go (applyConsumerEntries), server/consumer.go (progressUpdate).
  */
-function getAcksTimedSince({ cluster, created, delivered, ack_floor: ackFloor }: ConsumerInfo): string {
+function getAcksTimedSince(consumer: ConsumerInfo): string {
+  const { cluster, created, delivered } = consumer;
   if (cluster?.replicas === undefined) return created;
-  return cluster.leader_since ?? delivered.last_active ?? ackFloor?.last_active ?? created;
+  return cluster.leader_since ?? delivered.last_active ?? getLastAckTime(consumer) ?? created;
 }
 
 /** Unknown for a consumer that continues a deleted or migrated one, which got the earlier events. */

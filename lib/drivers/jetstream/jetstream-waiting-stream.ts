@@ -10,6 +10,7 @@ import type {
 import { getWaitingSubject } from '../../core/options/service.js';
 import { nsPerMs, systemClock } from '../../core/util/clock.js';
 import { takesLastRoom } from './account-quota.js';
+import { getMinAckFloor } from './ack-floor.js';
 import { rawHeaders } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
 import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './jetstream-api.js';
@@ -134,7 +135,7 @@ export class JetStreamWaitingStream implements WaitingStream {
       const key = stored.id.slice(0, stored.id.lastIndexOf('.'));
       if (!floors.has(key)) {
         const info = await unlessMissing(this.getConsumer(stored.record.ack));
-        floors.set(key, info === undefined ? Infinity : (info.ack_floor?.stream_seq ?? 0));
+        floors.set(key, info === undefined ? Infinity : getMinAckFloor(info));
       }
       if (stored.record.sequence > (floors.get(key) ?? 0)) unacked.push(stored);
     }

@@ -29,7 +29,6 @@ export interface FoundConsumer extends ConsumerInfo {
     readonly priority_groups?: readonly string[] | undefined;
   };
   readonly delivered: { readonly consumer_seq: number; readonly stream_seq: number };
-  readonly ack_floor: { readonly stream_seq: number };
 }
 
 /** The migration record, stored in the consumer's metadata. */

@@ -1,3 +1,4 @@
+import { getMinAckFloor } from '../ack-floor.js';
 import { configurationError, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
 import type { DueSource } from './due-sources.js';
@@ -32,7 +33,7 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
   while (due !== undefined) {
     const { target, consumer } = await findSource(check, toEventSubject(due.subject));
     if (consumer === undefined) break;
-    const ackFloor = consumer.ack_floor?.stream_seq ?? 0;
+    const ackFloor = getMinAckFloor(consumer);
     if (due.seq > ackFloor) {
       if (Date.parse(later.ts ?? '') - Date.parse(due.time) >= getStallTimeoutMs(consumer))
         throw toStalledError(check, target, due);

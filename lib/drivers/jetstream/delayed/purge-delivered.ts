@@ -1,3 +1,4 @@
+import { getMinAckFloor } from '../ack-floor.js';
 import { firstWhere, getNextEvent } from '../find-event.js';
 import { getServerTimeMs } from '../jetstream-api.js';
 import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
@@ -12,8 +13,7 @@ const batchMs = 3_600_000;
 /** Deletes the due events that have reached their target. Rejects with a `JetStreamApiError`. */
 export async function purgeDelivered(api: JetStreamApi, later: StreamInfo, source: DueSource): Promise<void> {
   const filter = toDueSubject(source.pattern);
-  const last =
-    source.isCaughtUp === true ? await findLastOld(api, later, filter) : (source.consumer?.ack_floor?.stream_seq ?? 0);
+  const last = source.isCaughtUp === true ? await findLastOld(api, later, filter) : getMinAckFloor(source.consumer);
   if (last > 0) await api.purgeStream(later.config.name, { filter, seq: last + 1 });
 }
 

@@ -1,4 +1,5 @@
 import { backoffDelayMs } from '../../../core/util/backoff.js';
+import { getMinAckFloor } from '../ack-floor.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { NatsSubscription } from '../connection/vendor-internals.js';
 import { unlessMissing } from '../jetstream-api.js';
@@ -122,8 +123,7 @@ export class AckConfirmations {
     for (const [sequence, ack] of overdue) {
       if (this.unconfirmed.get(sequence) !== ack) continue;
       // In a recreated stream, the same sequence belongs to another event.
-      if (!isSameConsumer(consumer.info, info) || sequence <= (info?.ack_floor?.stream_seq ?? 0))
-        this.confirm(sequence);
+      if (!isSameConsumer(consumer.info, info) || sequence <= getMinAckFloor(info)) this.confirm(sequence);
       else {
         if (ack.checks > retriesBeforeReport) this.report();
         ack.checks += 1;

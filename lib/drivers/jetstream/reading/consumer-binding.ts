@@ -1,6 +1,7 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
 import type { Retention } from '../../../core/reports/lost-events.js';
+import { getMinAckFloor } from '../ack-floor.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import { getServerTimeMs, hasEvents, hasLeader, JetStreamApiError } from '../jetstream-api.js';
 import type { ConsumerInfo, StreamConfig, StreamInfo } from '../jetstream-api.js';
@@ -139,7 +140,7 @@ export class ConsumerBinding {
     const { config, state } = stream;
     if (!hasLimits(config)) return undefined;
     if ((config.retention ?? 'limits') !== 'limits' && this.request.queueGroup !== undefined) return undefined;
-    const ackFloor = consumer.ack_floor?.stream_seq ?? 0;
+    const ackFloor = getMinAckFloor(consumer);
     return { firstSequence: state.first_seq, ackFloor, droppedBeforeMs: getDroppedBeforeMs(stream) };
   }
 

@@ -5,6 +5,7 @@ import type { Problem } from '../../../core/reports/problems.js';
 import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
+import { getMinAckFloor } from '../ack-floor.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 
@@ -42,10 +43,10 @@ export class ConsumerNotices {
   }
 
   /** Call it when a new durable starts at the first event of its stream. */
-  reportPredecessor(stream: string, { name, ack_floor: floor }: ConsumerInfo): void {
-    const sequence = floor?.stream_seq ?? 0;
+  reportPredecessor(stream: string, consumer: ConsumerInfo): void {
+    const sequence = getMinAckFloor(consumer);
     this.warn(
-      `it starts at the first event, although the consumer "${name}" of the stream "${stream}" has acked up to ${sequence}`,
+      `it starts at the first event, although the consumer "${consumer.name}" of the stream "${stream}" has acked up to ${sequence}`,
       `if this service replaces that consumer, stop it, delete its new consumer with "nestjs-stan forget", and set startAt: { sequence: ${sequence + 1} }`,
     );
   }

@@ -1,4 +1,5 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
+import { getMinAckFloor } from '../ack-floor.js';
 import { holds } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi } from '../jetstream-api.js';
 import { consumerMetadata } from './service-consumer.js';
@@ -19,7 +20,7 @@ export async function findPredecessor(
     const consumer = await api.consumerInfo(stream, name);
     const { metadata, filter_subject: filter = '>', filter_subjects: subjects = [filter] } = consumer.config;
     const isForeign = metadata?.[consumerMetadata.client] === undefined;
-    if (isForeign && (consumer.ack_floor?.stream_seq ?? 0) > 0 && holds({ subjects }, subject)) return consumer;
+    if (isForeign && getMinAckFloor(consumer) > 0 && holds({ subjects }, subject)) return consumer;
   }
   return undefined;
 }

@@ -1,3 +1,4 @@
+import { getMinAckFloor } from '../ack-floor.js';
 import { firstWhere, getLastEvent, getNextEvent } from '../find-event.js';
 import type { FoundEvent } from '../find-event.js';
 import { sourceHeader } from './copied-times.js';
@@ -73,10 +74,10 @@ export async function finishMovedSubject(
 export async function hasEarlierEvents(
   { api, subject }: MovedSubjectReader,
   { config }: StreamInfo,
-  { ack_floor: ackFloor }: ConsumerInfo,
+  consumer: ConsumerInfo,
   { fromMs }: MovedSubject,
 ): Promise<boolean> {
-  const next = await getNextEvent(api, config.name, subject, (ackFloor?.stream_seq ?? 0) + 1);
+  const next = await getNextEvent(api, config.name, subject, getMinAckFloor(consumer) + 1);
   return next !== undefined && next.storedAtMs < fromMs;
 }
 

@@ -1,5 +1,6 @@
 import { nsPerMs, pauseFor, realTimeOf } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
+import { getMinAckFloor } from '../ack-floor.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
 import { DeferredEvents } from './deferred-events.js';
@@ -137,7 +138,7 @@ export class PinnedClient {
     const info = await this.host.consumerInfo().catch(() => undefined);
     if (info === undefined) return true;
     // On a busy subject some events are always in transit, so the counts below never match.
-    if ((info.ack_floor?.stream_seq ?? 0) >= sequence) return false;
+    if (getMinAckFloor(info) >= sequence) return false;
     // Events that arrive or are acked during the request must not hide a missing one.
     const unacked = new Set(before.filter(({ isOpen }) => isOpen).map((message) => message.sequence));
     return info.num_ack_pending > unacked.size && !(await this.host.isDeleted(sequence));
@@ -212,7 +213,7 @@ export class PinnedClient {
     const { num_ack_pending: pendingCount, priority_groups: groups } = info;
     const { requests } = this.host;
     const missingCount = pendingCount - requests.unackedCount();
-    held.recordPending(pendingCount, info.ack_floor?.stream_seq ?? 0);
+    held.recordPending(pendingCount, getMinAckFloor(info));
     if (groups !== undefined && groups[0]?.pinned_client_id !== this.pin) {
       // Another member may have handled the held events in the meantime.
       this.standBy();

@@ -1,12 +1,12 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StartAt } from '../../../core/options/subscription.js';
 import { nsPerMs } from '../../../core/util/clock.js';
+import { findAckFloor, getMinAckFloor } from '../ack-floor.js';
 import { hasForeignSources } from '../delayed/schedule.js';
 import { firstWhere, getNextEvent } from '../find-event.js';
 import type { FoundEvent } from '../find-event.js';
 import { isForbidden } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
-import { findAckFloor } from './ack-floor.js';
 import { sourceHeader } from './copied-times.js';
 import type { OutdatedConsumer } from './skip-evidence.js';
 import type { StreamChange, StreamPosition } from './stream-position.js';
@@ -91,7 +91,8 @@ async function findStartAfterLoss(replacement: Replacement): Promise<number> {
   const lastSentAtMs = Date.parse(outdated?.consumer.delivered.last_active ?? '');
   const beforeLossMs = position.streamName === undefined ? lastSentAtMs : (position.lastStoredAtMs ?? subscribedAtMs);
   // Past the end, nats-server 2.10 reports nothing as pending. A consumer without an ack needs all events since its creation.
-  const unackedSinceMs = outdated?.consumer.ack_floor?.stream_seq === 0 ? Date.parse(outdated.consumer.created) : NaN;
+  const unackedSinceMs =
+    outdated !== undefined && getMinAckFloor(outdated.consumer) === 0 ? Date.parse(outdated.consumer.created) : NaN;
   const sinceMs = Number.isNaN(beforeLossMs) ? unackedSinceMs : beforeLossMs - clockSkewMs;
   if (Number.isNaN(sinceMs)) return next;
   return Math.min(next, await search(replacement, ({ storedAtMs }) => storedAtMs >= sinceMs));

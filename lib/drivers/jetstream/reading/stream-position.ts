@@ -1,7 +1,7 @@
 import { nsPerMs } from '../../../core/util/clock.js';
+import { getAckFloor, getMinAckFloor } from '../ack-floor.js';
 import { isForbidden, isMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, EventSelector, JetStreamApi, StreamInfo } from '../jetstream-api.js';
-import { getAckFloor } from './ack-floor.js';
 import { existedAt, isSameConsumer } from './identity.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import { consumerMetadata } from './service-consumer.js';
@@ -147,7 +147,7 @@ export class StreamPosition {
       // The new consumer resends the events after `handledTo`, so their ack wait starts over.
       if (isCreatedHere) this.heartbeatMarks = [this.handledTo];
       // Other members of the group may have handled more.
-      const acked = toMark(consumer.ack_floor?.stream_seq);
+      const acked = toMark(getMinAckFloor(consumer));
       if (acked.sequence > this.last.sequence) this.last = acked;
     } else {
       this.last = toMark(getAckFloor(consumer));
