@@ -6,9 +6,9 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { parseDeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { upTo } from '../../../support/contract.js';
 import { Random } from '../../../support/random.js';
-import { trackHandlers } from '../ordinary-day/track-handlers.js';
+import { runSimulation } from '../ordinary-day/run-simulation.js';
 import { VirtualNetwork } from '../ordinary-day/virtual-network.js';
-import { elapse, VirtualTime } from '../ordinary-day/virtual-time.js';
+import { elapse } from '../ordinary-day/virtual-time.js';
 import { Database } from './database.js';
 import { Faults } from './faults.js';
 import type { Process } from './faults.js';
@@ -23,22 +23,15 @@ const maxRecoveryMs = 85_000;
 const tickMs = 250;
 
 /** Runs the day of a seed. */
-export async function simulateBadDay(seed: number, isJetStream: boolean): Promise<Rules> {
-  const time = new VirtualTime(seed);
-  const forgetHandlers = trackHandlers();
-  // The NATS client creates two errors for each request.
-  time.replace(Error, { stackTraceLimit: 0 });
-  try {
+export function simulateBadDay(seed: number, isJetStream: boolean): Promise<Rules> {
+  return runSimulation(seed, async (time) => {
     const network = new VirtualNetwork(1, time);
     const heartbeats = { heartbeatIntervalMs: 2_000, heartbeatTimeoutMs: 1_000, maxFailedHeartbeats: 2 };
     const broker = await StanBroker.start({ port: false, ...(isJetStream ? { jetstream: true } : heartbeats) });
     const day = new BadDay(new Random(seed), network, broker, isJetStream);
     await network.run(day.run());
     return day.rules;
-  } finally {
-    time.close();
-    forgetHandlers();
-  }
+  });
 }
 
 /** One or two instances of a service, and a publisher. */

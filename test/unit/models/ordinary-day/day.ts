@@ -13,10 +13,10 @@ import { Database, PooledStore } from './pooled-store.js';
 import type { Instance } from './records.js';
 import { serveMonitoring } from './retention.js';
 import { Rules } from './rules.js';
-import { trackHandlers } from './track-handlers.js';
+import { runSimulation } from './run-simulation.js';
 import { VirtualNetwork } from './virtual-network.js';
 import type { Link } from './virtual-network.js';
-import { elapse, VirtualTime } from './virtual-time.js';
+import { elapse } from './virtual-time.js';
 
 const subject = 'work';
 
@@ -27,14 +27,10 @@ const maxAckWaits = 300;
 const connection = { pingIntervalMs: 1_000, reconnect: { initialDelayMs: 50, maxDelayMs: 1_000 } };
 
 /** Runs the day of a seed, and returns the first violation of each rule. */
-export async function simulateDay(seed: number, isJetStream: boolean, plan = planDay(new Random(seed), isJetStream)) {
-  const time = new VirtualTime(seed);
-  const forgetHandlers = trackHandlers();
-  // The NATS client creates two errors for each request.
-  time.replace(Error, { stackTraceLimit: 0 });
-  const network = new VirtualNetwork(plan.latencyMs, time);
-  const rules = new Rules(plan, isJetStream);
-  try {
+export function simulateDay(seed: number, isJetStream: boolean, plan = planDay(new Random(seed), isJetStream)) {
+  return runSimulation(seed, async (time) => {
+    const network = new VirtualNetwork(plan.latencyMs, time);
+    const rules = new Rules(plan, isJetStream);
     // The heartbeats are those that the STAN page recommends, scaled to the ack wait.
     const heartbeats = { heartbeatIntervalMs: 1_000, heartbeatTimeoutMs: 1_000, maxFailedHeartbeats: 2 };
     const limits = { channels: { [subject]: plan.retention ?? {} } };
@@ -45,11 +41,8 @@ export async function simulateDay(seed: number, isJetStream: boolean, plan = pla
     const createLag =
       isJetStream || plan.retention === undefined ? undefined : serveMonitoring(broker, time, plan.latencyMs);
     await network.run(new Day(plan, network, broker, rules, isJetStream, createLag).run());
-  } finally {
-    time.close();
-    forgetHandlers();
-  }
-  return { plan, violations: rules.violations, coverage: rules.coverage, timeline: rules.timeline };
+    return { plan, violations: rules.violations, coverage: rules.coverage, timeline: rules.timeline };
+  });
 }
 
 /** A service with default options apart from the plan's, its publisher, and the partner that its handler calls. */

@@ -42,13 +42,13 @@ export class VirtualNetwork {
     return { url: `nats://127.0.0.1:${port}`, cut, unplug, silence };
   }
 
-  /** Moves from timer to timer until `work` has settled. */
+  /** Moves from timer to timer until `work` has settled. Rejects if the clock is stopped, or no timer is left. */
   run<T>(work: Promise<T>): Promise<T> {
     let isDone = false;
     const done = work.finally(() => (isDone = true));
     let seen = this.writeCount;
     let quietTurns = 0;
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       const turn = () => {
         if (isDone) {
           resolve(done);
@@ -56,11 +56,17 @@ export class VirtualNetwork {
         }
         quietTurns = seen === this.writeCount && this.dialingCount === 0 ? quietTurns + 1 : 0;
         seen = this.writeCount;
-        setImmediate(turn);
-        // The clients flush in the next turn of the event loop.
-        if (quietTurns < 2) return;
-        quietTurns = 0;
-        this.time.fireNext();
+        const nextTurn = setImmediate(turn);
+        try {
+          this.time.assertRunning();
+          // The clients flush in the next turn of the event loop.
+          if (quietTurns < 2) return;
+          quietTurns = 0;
+          this.time.fireNext();
+        } catch (error) {
+          clearImmediate(nextTurn);
+          reject(error as Error);
+        }
       };
       turn();
     });

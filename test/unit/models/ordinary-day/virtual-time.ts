@@ -15,6 +15,7 @@ export class VirtualTime {
   /** The next one is last. */
   private readonly queue: Timer[] = [];
   private random: Random;
+  private isStopped = false;
   private readonly undo: (() => void)[] = [];
 
   constructor(private readonly seed: number) {
@@ -60,6 +61,15 @@ export class VirtualTime {
     this.nowMs = timer.dueMs;
     if (timer.repeats) this.schedule(timer);
     timer.callback?.();
+  }
+
+  /** Ends a day that hangs: `assertRunning()` throws from now on. */
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  assertRunning(): void {
+    if (this.isStopped) throw new Error(`The day of seed ${this.seed} did not end, so its clock was stopped.`);
   }
 
   close(): void {
