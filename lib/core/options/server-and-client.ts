@@ -183,8 +183,8 @@ export class OwnClientOptions {
   @ExpectDurationMs({ min: 1 })
   readonly requestTimeoutMs?: number = 10_000;
   /**
-   * Passes replies through a subclass's `serializeResponse()` and `serializeError()`, as Nest's clients do. If it is
-   * not set, an override only causes a warning.
+   * Passes replies through a subclass's `serializeResponse()` and `serializeError()`, as Nest's clients do. If this
+   * option is not set, the client does not call these methods, and logs a warning if a subclass overrides them.
    */
   @Expect('true or false', (value) => typeof value === 'boolean')
   readonly replyHooks?: boolean;
