@@ -23,6 +23,19 @@ export function readMarker(data: Buffer): DoneMarker | undefined {
 
 const markerKind = Buffer.from('"done"');
 
+/**
+ * The `digest` of a done marker. It covers only the bytes, since a copy has another timestamp.
+ * @param data - the stored message; for a large dead letter its last part, which outlives the others
+ */
+export function computeDigest(data: Buffer): string {
+  return createHash('sha256').update(data).digest().toString('hex', 0, 8);
+}
+
+/** Whether a marker names this very message. Markers of earlier releases have only the sequence. */
+export function isMarkerOf(marker: DoneMarker, sequence: number, digest: string | undefined): boolean {
+  return marker.sequence === sequence && (marker.digest ?? digest) === digest;
+}
+
 /** Describes a message that this release cannot parse as a dead letter. */
 export function describeUnreadable(bytes: Buffer): string {
   if (parseDeadLetterPart(bytes) !== undefined) return 'the end of a large dead letter whose other parts have expired';

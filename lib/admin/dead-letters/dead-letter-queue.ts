@@ -13,7 +13,7 @@ import { logGroups } from '../shared/log-groups.js';
 import { ignoreUnavailable } from '../shared/session.js';
 import type { BrokerConnection } from '../shared/session.js';
 import { whileLocked } from '../shared/subject-lock.js';
-import { getGroupId, readMarker, toEntry, toGroupLabel } from './dead-letter-entry.js';
+import { computeDigest, getGroupId, isMarkerOf, readMarker, toEntry, toGroupLabel } from './dead-letter-entry.js';
 import type { GroupLabel } from './dead-letter-entry.js';
 import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
 import { contains, toDetails, toSummary } from './describe-entry.js';
@@ -102,18 +102,21 @@ export class DeadLetterQueue {
     const { driver } = await this.context.session.connect();
     const message = await readFirst(driver, subject, sequence);
     if (message?.sequence !== sequence || readMarker(message.data) !== undefined) return undefined;
-    if (parseDeadLetterPart(message.data) !== undefined) {
-      // Only the index knows where its other parts are.
-      const { entries, load } = await this.open();
-      for await (const whole of load(entries.filter((each) => each.sequence === sequence))) return whole;
-      return undefined;
-    }
+    // Only the index knows where its other parts are.
+    if (parseDeadLetterPart(message.data) !== undefined) return this.loadIndexed(sequence);
     const entry = toEntry(message, undefined);
     if (!this.includes(entry.deadLetter?.service)) return undefined;
     if (!withState) return entry;
-    const isMarker = ({ data }: { readonly data: Buffer }): boolean => readMarker(data)?.sequence === sequence;
-    const marker = (await readChannel(driver, subject, { startAt: { sequence }, isWanted: isMarker })).at(-1);
-    return { ...entry, done: marker === undefined ? undefined : readMarker(marker.data) };
+    const digest = computeDigest(message.data);
+    const isWanted = ({ data }: { readonly data: Buffer }): boolean => {
+      const marker = readMarker(data);
+      return marker !== undefined && (marker.digest === digest || isMarkerOf(marker, sequence, digest));
+    };
+    const last = (await readChannel(driver, subject, { startAt: { sequence }, isWanted })).at(-1);
+    const done = last === undefined ? undefined : readMarker(last.data);
+    if (done === undefined || done.sequence === sequence) return { ...entry, done };
+    // Only the index knows whether that sequence holds a duplicate of this dead letter.
+    return (await this.loadIndexed(sequence)) ?? { ...entry, done };
   }
 
   replay(request: Api.DeadLetterReplayRequest, maxEntries: number): Promise<Api.DeadLetterActionResult> {
@@ -213,6 +216,7 @@ export class DeadLetterQueue {
         await takeSteps(steps, {
           queue,
           by,
+          digests: new Map(selected.map(({ sequence, digest }) => [sequence, digest])),
           onDone,
           publish: (...message) => connection.publish(...message),
           fits: ({ subject, data, headerText = '' }) =>
@@ -235,6 +239,12 @@ export class DeadLetterQueue {
       { purpose: 'dead-letters', subject: queue, owner: by, warn: (text) => warnings.push(text) },
       take,
     );
+  }
+
+  private async loadIndexed(sequence: number): Promise<Api.StoredDeadLetter | undefined> {
+    const { entries, load } = await this.open();
+    for await (const entry of load(entries.filter((each) => each.sequence === sequence))) return entry;
+    return undefined;
   }
 
   private includes(group: string | undefined): boolean {

@@ -2,7 +2,7 @@ import { newerDeadLetterVersion, parseDeadLetter } from '../../core/dead-letters
 import type { DoneMarker } from '../../core/dead-letters/dead-letter.js';
 import { DeadLetterAssembler, parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
-import { getGroupId, readMarker, toGroupLabel } from './dead-letter-entry.js';
+import { computeDigest, getGroupId, isMarkerOf, readMarker, toGroupLabel } from './dead-letter-entry.js';
 
 /**
  * Turns the messages of a queue into at most `maxEntries` entries. A full table drops entries that are done. If that makes
@@ -10,6 +10,9 @@ import { getGroupId, readMarker, toGroupLabel } from './dead-letter-entry.js';
  */
 export class EntryTable {
   private readonly bySequence = new Map<number, IndexEntry>();
+  private readonly byDigest = new Map<string | undefined, IndexEntry>();
+  /** By sequence. STAN may store a dead letter twice, and the marker of an unwanted copy must not close the other. */
+  private readonly unwantedDigests = new Map<number, string>();
   private assembler = new DeadLetterAssembler();
   private doneCount = 0;
   private hasDeadLetter = false;
@@ -49,14 +52,19 @@ export class EntryTable {
       this.markDone(marker);
       return;
     }
-    if (this.bySequence.has(sequence) || (this.hasDeadLetter && !this.isWanted(sequence))) return;
+    if (this.bySequence.has(sequence)) return;
+    if (this.hasDeadLetter && !this.isWanted(sequence)) {
+      this.unwantedDigests.set(sequence, computeDigest(message.data));
+      return;
+    }
     if (this.isFull || !this.makeRoom()) {
       this.skippedFrom = Math.min(this.skippedFrom ?? from, from);
       return;
     }
-    const entry = toIndexEntry(whole);
+    const entry = toIndexEntry(whole, computeDigest(message.data));
     this.hasDeadLetter ||= entry.kind === 'readable';
     this.bySequence.set(sequence, entry);
+    this.byDigest.set(entry.digest, entry);
   }
 
   /** If there is enough room again for skipped dead letters, returns the sequence from which the caller must add them. */
@@ -68,7 +76,8 @@ export class EntryTable {
     return skippedFrom;
   }
 
-  remove({ sequence, done }: IndexEntry): void {
+  remove({ sequence, digest, done }: IndexEntry): void {
+    if (this.byDigest.get(digest)?.sequence === sequence) this.byDigest.delete(digest);
     if (this.bySequence.delete(sequence) && done !== undefined) this.doneCount -= 1;
   }
 
@@ -81,14 +90,20 @@ export class EntryTable {
 
   clear(): void {
     this.bySequence.clear();
+    this.byDigest.clear();
+    this.unwantedDigests.clear();
     this.assembler = new DeadLetterAssembler();
     this.doneCount = 0;
     this.hasDeadLetter = false;
     this.skippedFrom = undefined;
   }
 
+  /** A marker that `migrate copy` has forwarded names a sequence of STAN, so its dead letter is found by the digest. */
   private markDone(marker: DoneMarker): void {
-    const entry = this.bySequence.get(marker.sequence);
+    const { sequence } = marker;
+    const named = this.bySequence.get(sequence);
+    const digest = named?.digest ?? this.unwantedDigests.get(sequence);
+    const entry = isMarkerOf(marker, sequence, digest) ? named : this.byDigest.get(marker.digest);
     if (entry === undefined) return;
     if (entry.done === undefined) this.doneCount += 1;
     entry.done = marker;
@@ -107,6 +122,7 @@ export interface IndexEntry {
   readonly sequence: number;
   /** Below `sequence` if it is stored in parts. */
   readonly firstSequence: number;
+  readonly digest: string;
   readonly storedAtMs: number;
   readonly bytes: number;
   /** `newer`: a dead letter of a newer release. `foreign`: any other message. */
@@ -123,13 +139,17 @@ export interface IndexEntry {
 /** A full table has the skipped messages read again only when that gains enough entries. */
 const refillBelow = 0.5;
 
-function toIndexEntry({ sequence, from, storedAt, data }: StoredMessage & { readonly from: number }): IndexEntry {
+function toIndexEntry(
+  { sequence, from, storedAt, data }: StoredMessage & { readonly from: number },
+  digest: string,
+): IndexEntry {
   const deadLetter = parseDeadLetter(data);
   // A part names its service even if the rest of its dead letter has expired.
   const origin = deadLetter ?? parseDeadLetterPart(data);
   return {
     sequence,
     firstSequence: from,
+    digest,
     storedAtMs: storedAt.getTime(),
     bytes: data.length,
     kind: deadLetter !== undefined ? 'readable' : newerDeadLetterVersion(data) === undefined ? 'foreign' : 'newer',

@@ -63,6 +63,8 @@ export function dropStep({ sequence }: { readonly sequence: number }): Step {
 export interface StepSetup {
   readonly queue: string;
   readonly by: string;
+  /** The digest of each entry, by its sequence. */
+  readonly digests: ReadonlyMap<number, string>;
   readonly publish: (subject: string, data: Buffer, headerText?: string) => Promise<void>;
   /** Whether the server would accept a message of this size. */
   readonly fits: (send: NonNullable<Step['send']>) => boolean;
@@ -115,13 +117,14 @@ async function* toBatches(
   if (batch.length > 0) yield batch;
 }
 
-async function takeBatch(batch: readonly Step[], { queue, by, publish, onDone }: StepSetup): Promise<void> {
+async function takeBatch(batch: readonly Step[], { queue, by, digests, publish, onDone }: StepSetup): Promise<void> {
   const outcomes = await Promise.allSettled(
     batch.map(async ({ sequence, action, send, isEdited = false }) => {
       if (send !== undefined) await publish(send.subject, send.data, send.headerText);
       const to = { ...(send !== undefined && { to: send.subject }), ...(isEdited && { isEdited }) };
+      const digest = digests.get(sequence);
       const at = new Date().toISOString();
-      await publish(queue, encodeDoneMarker({ version: 1, kind: 'done', sequence, action, ...to, at, by }));
+      await publish(queue, encodeDoneMarker({ version: 1, kind: 'done', sequence, digest, action, ...to, at, by }));
     }),
   );
   onDone(batch.filter((_, index) => outcomes[index]?.status === 'fulfilled'));

@@ -267,6 +267,8 @@ export interface DoneMarker {
   readonly version: 1;
   readonly kind: 'done';
   readonly sequence: number;
+  /** Identifies the dead letter if a migration has given it another sequence. Absent in markers of earlier releases. */
+  readonly digest?: string | undefined;
   readonly action: DoneAction;
   /** The subject that the event was replayed to. */
   readonly to?: string;

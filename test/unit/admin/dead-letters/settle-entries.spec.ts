@@ -13,6 +13,7 @@ async function replay(subjects: string[], { refused = '', tooLarge = '', stopAft
     send: { subject, data: Buffer.from(`event ${index + 1}`) },
   }));
   const error = await takeSteps(steps, {
+    digests: new Map(),
     queue: 'dead',
     by: 'a@b',
     publish: async (subject, data) => {
