@@ -36,7 +36,10 @@ export class Schedules implements Api.StanAdminSchedules {
     is.assertArguments('schedules.list', query, { ...is.paging, service: is.text, subject: is.subject });
     const failures = new Failures();
     const deadline = new Deadline(this.context.limits.timeMs);
-    const channels = await readChannels(await this.context.session.channels(), failures.onUnavailable);
+    const channels = await readChannels(
+      await this.context.session.channels(failures.onStandby),
+      failures.onUnavailable,
+    );
     // The tracer has to find out for itself that a dead-letter queue may be missing.
     const listed = failures.list.length === 0 && { channels };
     const selected = channels.filter(({ subject }) => subject === (query.subject ?? subject));

@@ -3,6 +3,7 @@ import { readChannels } from '../admin/shared/session.js';
 import { getServiceName } from '../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionDetails } from '../core/reports/channel-info.js';
 import { formatBytes, formatGroup } from '../core/util/format.js';
+import { printMessage } from './shared/cli-io.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, createUnavailableReporter, withChannels } from './shared/connection.js';
@@ -16,10 +17,15 @@ export function runChannels(argv: readonly string[], io: CliIo): Promise<number>
     'print JSON',
   );
   onRun(program, async (options: ConnectionFlags & { readonly json?: boolean }) => {
-    const [channels, directory] = await withChannels(options, io, async (source, _connect, _instances, reader) => {
-      const found = await readChannels(source, createUnavailableReporter(io));
-      return [found, options.json === true ? undefined : await reader.readIfNeeded({ channels: found })] as const;
-    });
+    const onStandby = (message: string): void => printMessage(io.stderr, message);
+    const [channels, directory] = await withChannels(
+      { ...options, onStandby },
+      io,
+      async (source, _connect, _instances, reader) => {
+        const found = await readChannels(source, createUnavailableReporter(io));
+        return [found, options.json === true ? undefined : await reader.readIfNeeded({ channels: found })] as const;
+      },
+    );
     const isShown = (one: SubscriptionDetails): boolean => options.json === true || !isInternal(one);
     const rows = channels.map((channel) => toRow({ ...channel, subscriptions: channel.subscriptions.filter(isShown) }));
     if (options.json === true) printJson(io, rows);

@@ -6,6 +6,7 @@ import type { RunningInstance } from '../core/instances/instance-query.js';
 import { getServiceName } from '../core/reports/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import { formatGroup } from '../core/util/format.js';
+import { printMessage } from './shared/cli-io.js';
 import type { CliIo } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, createUnavailableReporter, isJetStream, withChannels } from './shared/connection.js';
@@ -33,28 +34,36 @@ export function runLag(argv: readonly string[], io: CliIo): Promise<number> {
     )
     .option('--watch', 'refresh every two seconds')
     .option('--json', 'print JSON; with --watch, one line per refresh');
-  onRun(program, (options: LagOptions) =>
-    withChannels({ ...options, staysOn: options.watch === true }, io, (channels, _connect, instances, reader) =>
-      watch(io, options.watch === true ? 2_000 : undefined, async () => {
-        const unavailable: string[] = [];
-        const found = await findChannels(channels, options.subject, (what) => unavailable.push(what));
-        const lags = found.flatMap(({ subscriptions }) => subscriptions);
-        // JetStream shows neither how many instances read, nor one that is too busy to pull.
-        const isUnclear = lags.some((one) => (one.isOffline ? one.total > 0 : one.queueGroup !== undefined));
-        const reports = isUnclear && isJetStream(options) ? await instances.query() : undefined;
-        const listed = options.subject === undefined ? found : undefined;
-        const directory = await reader.readIfNeeded({
-          channels: listed,
-          name: options.service,
-          instances: reports?.instances,
-        });
-        const code = show(lags, reports?.instances, directory, options, io);
-        unavailable.forEach(createUnavailableReporter(io));
-        // An unavailable subscription may be lagging.
-        return options.above === undefined || unavailable.length === 0 ? code : exitCodes.failed;
-      }),
-    ),
-  );
+  onRun(program, (options: LagOptions) => {
+    const warnings = new Set<string>();
+    // A threshold cannot be checked on a standby.
+    const onStandby = options.above === undefined ? (message: string): void => void warnings.add(message) : undefined;
+    return withChannels(
+      { ...options, onStandby, staysOn: options.watch === true },
+      io,
+      (channels, _connect, instances, reader) =>
+        watch(io, options.watch === true ? 2_000 : undefined, async () => {
+          warnings.clear();
+          const unavailable: string[] = [];
+          const found = await findChannels(channels, options.subject, (what) => unavailable.push(what));
+          const lags = found.flatMap(({ subscriptions }) => subscriptions);
+          // JetStream shows neither how many instances read, nor one that is too busy to pull.
+          const isUnclear = lags.some((one) => (one.isOffline ? one.total > 0 : one.queueGroup !== undefined));
+          const reports = isUnclear && isJetStream(options) ? await instances.query() : undefined;
+          const listed = options.subject === undefined ? found : undefined;
+          const directory = await reader.readIfNeeded({
+            channels: listed,
+            name: options.service,
+            instances: reports?.instances,
+          });
+          const code = show(lags, reports?.instances, directory, options, io);
+          for (const warning of warnings) printMessage(io.stderr, warning);
+          unavailable.forEach(createUnavailableReporter(io));
+          // An unavailable subscription may be lagging.
+          return options.above === undefined || unavailable.length === 0 ? code : exitCodes.failed;
+        }),
+    );
+  });
   return runProgram(program, argv, io);
 }
 

@@ -25,7 +25,7 @@ export function runPaused(argv: readonly string[], io: CliIo): Promise<number> {
     printUnavailable(io, unavailable);
     if (options.json === true) printJson(io, items);
     else if (items.length > 0) printTable(io, columns, items.map(toCells));
-    else io.stderr.write('nothing is paused\n');
+    else if (!unavailable.some(({ isStandby }) => isStandby)) io.stderr.write('nothing is paused\n');
   });
   return runProgram(program, argv, io);
 }

@@ -27,7 +27,7 @@ export function runSchedules(argv: readonly string[], io: CliIo): Promise<number
     const { items, unavailable } = await withAdmin(flags, io, (admin) => admin.schedules.list(query));
     if (flags.json === true) printJson(io, items);
     else if (items.length > 0) printTable(io, columns, items.map(toCells));
-    else io.stderr.write('no service has a schedule\n');
+    else if (!unavailable.some(({ isStandby }) => isStandby)) io.stderr.write('no service has a schedule\n');
     return printUnavailable(io, unavailable) ? 1 : 0;
   });
 

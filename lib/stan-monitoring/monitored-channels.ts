@@ -1,19 +1,32 @@
 import { probeAckWaitSecs } from '../core/reports/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import type { StanMonitoring } from './stan-monitoring.js';
+import { isStandby, standbyMessage } from './standby.js';
+import type { OnStandby } from './standby.js';
 import type { Channelz, Subscriptionz } from './streaming-types.js';
 
 /** Reads the channels of a STAN server from its monitoring port. */
 export class MonitoredChannels implements ChannelSource {
-  constructor(private readonly monitoring: StanMonitoring) {}
+  constructor(
+    private readonly monitoring: StanMonitoring,
+    private readonly onStandby: OnStandby = 'ignore',
+  ) {}
 
   async channel(subject: string): Promise<ChannelInfo | undefined> {
     const channel = await this.monitoring.channelz(subject, { subscriptions: true });
-    return channel === undefined ? undefined : toChannelInfo(channel);
+    if (channel !== undefined) return toChannelInfo(channel);
+    await this.checkStandby();
+    return undefined;
   }
 
   async *channels(): AsyncGenerator<ChannelInfo, void, undefined> {
+    // Checked first: a standby that takes over after the listing would make an empty list look reliable.
+    await this.checkStandby();
     for await (const channel of this.monitoring.channels()) yield toChannelInfo(channel);
+  }
+
+  private async checkStandby(): Promise<void> {
+    if (this.onStandby !== 'ignore' && isStandby(await this.monitoring.serverz())) this.onStandby(standbyMessage);
   }
 }
 

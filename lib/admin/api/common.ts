@@ -34,6 +34,8 @@ export interface UnavailableSource {
   readonly message: string;
   /** True if a database responded, but its role lacks the permission to read the source. */
   readonly isForbidden?: boolean | undefined;
+  /** True if the monitored STAN server responded, but is a standby, which knows no channels. */
+  readonly isStandby?: boolean | undefined;
 }
 
 /**

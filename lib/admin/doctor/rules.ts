@@ -4,6 +4,7 @@ import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channe
 import { lossRemedy } from '../../core/reports/lost-events.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
+import { isStandby } from '../../stan-monitoring/standby.js';
 import type { Finding } from '../api/overview.js';
 import { formatTime } from '../shared/format.js';
 import { isInternal, isToolReader } from '../shared/internal-subscriptions.js';
@@ -170,7 +171,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     title: 'Standby server',
     description: 'The monitored STAN server is the standby of its fault-tolerance group.',
     check: ({ server }) =>
-      when(server?.state === 'FT_STANDBY', {
+      when(server !== undefined && isStandby(server), {
         finding: 'this server is the standby of its group',
         remedy: 'point --monitoring at the active server',
         advice: 'list the monitoring URLs of all servers in NATS_MONITORING_URL',

@@ -17,6 +17,7 @@ import { findScheduleStream } from '../../drivers/jetstream/delayed/schedule-str
 import { getServerTimeMs } from '../../drivers/jetstream/jetstream-api.js';
 import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
+import { isStandby } from '../../stan-monitoring/standby.js';
 import { isFollowed, readPauses } from '../pauses/control-channel.js';
 import type { ServiceDirectory } from '../shared/service-directory.js';
 import { readConcurrency, readTimeouts } from '../shared/channel-reader.js';
@@ -37,12 +38,13 @@ export interface BrokerState extends Pick<Snapshot, 'server' | 'channels'> {
 
 /** Needs no session on STAN. */
 export async function readBroker(session: Session, failures: Failures): Promise<BrokerState> {
-  const channels = await readChannels(await session.channels(), failures.onUnavailable);
+  // A standby is a finding.
+  const channels = await readChannels(await session.channels('ignore'), failures.onUnavailable);
   const { monitoring } = session;
   if (monitoring === undefined)
     return { channels: channels.map((one) => ({ ...one, limits: one.limits ?? noLimits })), isServing: true };
   const [serverz, storez] = await Promise.all([monitoring.serverz(), monitoring.storez()]);
-  const { role, state } = serverz;
+  const { role } = serverz;
   return {
     server: { ...serverz, storeType: storez.type, maxChannels: storez.limits.max_channels },
     channels: channels.map((channel) => {
@@ -53,7 +55,7 @@ export async function readBroker(session: Session, failures: Failures): Promise<
         maxIdleMs: limits.max_inactivity / nsPerMs,
       };
     }),
-    isServing: role === undefined ? state !== 'FT_STANDBY' : role === 'Leader',
+    isServing: role === undefined ? !isStandby(serverz) : role === 'Leader',
   };
 }
 

@@ -26,7 +26,7 @@ export async function findEvents(
   const ofStream = new Failures();
   const [found, { outbox, delayed }] = await Promise.all([
     ofStream.attempt('broker', 'the broker', async () => {
-      const channel = await (await session.channels()).channel(query.subject, failures.onUnavailable);
+      const channel = await (await session.channels(failures.onStandby)).channel(query.subject, failures.onUnavailable);
       if (channel === undefined) return undefined;
       const { events, next } = await search.readMatches(channel);
       return { items: await search.trace(channel, events), next };

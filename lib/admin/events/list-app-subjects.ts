@@ -25,7 +25,7 @@ export async function listAppSubjects(
   session: Session,
   { failures, warnings }: Pick<EventSearch, 'failures' | 'warnings'>,
 ): Promise<AppSubjects> {
-  const channels = await readChannels(await session.channels(), failures.onUnavailable);
+  const channels = await readChannels(await session.channels(failures.onStandby), failures.onUnavailable);
   const queues = new Set(findDeadLetterChannels(channels).flatMap(({ subject }) => [subject, replaySubject(subject)]));
   const includes = (subject: string): boolean =>
     !queues.has(subject) &&

@@ -34,8 +34,8 @@ export async function searchSubjects(
   const bounded = { ...context, limits: { ...context.limits, timeMs, searchedEvents } };
   const search = new EventSearch(bounded, indexes, { id, key, where, sinceMs, queue, entity, limit }, 'search');
   const { failures, warnings, deadline } = search;
-  const channels = await session.channels();
-  if (queue !== undefined) await requireChannel(channels, queue, ignoreUnavailable);
+  const channels = await session.channels(failures.onStandby);
+  if (queue !== undefined) await requireChannel(await session.channels(), queue, ignoreUnavailable);
   await session.connect();
   const app = named.length > 0 ? undefined : await listAppSubjects(session, search);
 

@@ -17,10 +17,9 @@ import { readPauses } from './control-channel.js';
 export async function listPauses(context: AdminContext, query: PausedQuery): Promise<PausedResult> {
   const { session } = context;
   is.assertArguments('paused', query, { service: is.text, control: is.subject });
-  const source = await session.channels();
-  if (query.control !== undefined) await requireChannel(source, query.control);
+  if (query.control !== undefined) await requireChannel(await session.channels(), query.control);
   const failures = new Failures();
-  const channels = await readChannels(source, failures.onUnavailable);
+  const channels = await readChannels(await session.channels(failures.onStandby), failures.onUnavailable);
   const onServer = channels.flatMap(({ subject, subscriptions }) =>
     subscriptions.flatMap((one): Pause[] =>
       one.pausedUntil === undefined

@@ -16,6 +16,11 @@ export class Failures {
     this.add({ source: 'stream', name, message: `no server that has ${name} is available` });
   };
 
+  /** For `Session.channels()`. */
+  readonly onStandby = (message: string): void => {
+    this.add({ source: 'broker', name: 'the channels', message, isStandby: true });
+  };
+
   /** Resolves with `undefined` if `work` fails. */
   async attempt<T>(source: UnavailableSource['source'], name: string, work: () => Promise<T>): Promise<T | undefined> {
     try {

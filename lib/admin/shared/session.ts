@@ -11,7 +11,7 @@ import { driverFor } from '../../drivers/choose-driver.js';
 import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
 import type { JetStreamDriver } from '../../drivers/jetstream/jetstream-driver.js';
 import { MonitoredChannels } from '../../stan-monitoring/index.js';
-import type { StanMonitoring } from '../../stan-monitoring/index.js';
+import type { OnStandby, StanMonitoring } from '../../stan-monitoring/index.js';
 
 export interface BrokerConnection {
   readonly driver: Driver;
@@ -66,11 +66,14 @@ export class Session {
     return this.current.ready;
   }
 
-  /** @throws MonitoringNotSetError unless {@link hasChannels} */
-  async channels(): Promise<ChannelSource> {
+  /**
+   * @param onStandby - for a plain listing. By default, queries to a STAN standby reject with an `AdminError`.
+   * @throws MonitoringNotSetError unless {@link hasChannels}
+   */
+  async channels(onStandby: OnStandby = rejectStandby): Promise<ChannelSource> {
     if (this.isJetStream) return (await this.connect()).driver.channels as ChannelSource;
     if (this.monitoring === undefined) throw new MonitoringNotSetError({ isOption: true });
-    return new MonitoredChannels(this.monitoring);
+    return new MonitoredChannels(this.monitoring, onStandby);
   }
 
   /** `undefined` on STAN. */
@@ -120,6 +123,10 @@ export class Session {
       });
     return { driver, publish };
   }
+}
+
+function rejectStandby(message: string): never {
+  throw new AdminError('STAN_UNAVAILABLE', message);
 }
 
 function logConnection(driver: Driver, { options: { reconnect }, log }: SessionSetup): void {

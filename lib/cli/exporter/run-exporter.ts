@@ -32,9 +32,12 @@ export function runExporter(argv: readonly string[], io: CliIo): Promise<number>
     )
     .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan');
   onRun(program, ({ clientId, ...flags }: ExporterFlags) =>
-    withChannels({ ...flags, ...(clientId !== undefined && { clientId }), staysOn: true }, io, (channels) =>
-      // On STAN a given client id would clash with another replica. The default limits bound the index of dead letters.
-      withAdmin(flags, io, (admin) => serve(channels, new DoctorPoll(admin), flags, io), { limits: {} }),
+    withChannels(
+      { ...flags, ...(clientId !== undefined && { clientId }), staysOn: true, onStandby: 'ignore' },
+      io,
+      (channels) =>
+        // On STAN a given client id would clash with another replica. The default limits bound the index of dead letters.
+        withAdmin(flags, io, (admin) => serve(channels, new DoctorPoll(admin), flags, io), { limits: {} }),
     ),
   );
   return runProgram(program, argv, io);

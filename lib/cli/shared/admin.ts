@@ -57,7 +57,10 @@ export function printUnavailable(io: CliIo, unavailable: readonly UnavailableSou
   return unavailable.some(isFailure);
 }
 
-/** A stream that is down is a finding, and a role may have been set up to monitor only the outbox. */
-export function isFailure({ source, isForbidden }: UnavailableSource): boolean {
-  return source !== 'stream' && !(source === 'parked' && isForbidden === true);
+/**
+ * A stream that is down is a finding, a script may ask each server of a fault tolerance group, and a role may have been
+ * set up to monitor only the outbox.
+ */
+export function isFailure({ source, isForbidden, isStandby }: UnavailableSource): boolean {
+  return source !== 'stream' && isStandby !== true && !(source === 'parked' && isForbidden === true);
 }

@@ -38,6 +38,7 @@ import { readLoginVariables, loginVariables, toClientOptions } from '../../drive
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { jetstream } from '../../jetstream/jetstream.js';
 import { StanMonitoring } from '../../stan-monitoring/index.js';
+import type { OnStandby } from '../../stan-monitoring/index.js';
 import { isHttpUrls } from '../../stan-monitoring/monitoring-options.js';
 import type { CliIo } from './cli-io.js';
 import { printMessage, UsageError } from './cli-io.js';
@@ -244,7 +245,7 @@ export async function readFlagFile(flag: string, path: string | undefined): Prom
  * opens a session on first use. Failed connection attempts are reported on stderr.
  */
 export async function withChannels<T>(
-  flags: ConnectionFlags,
+  flags: ConnectionFlags & { readonly onStandby?: OnStandby | undefined },
   io: CliIo,
   work: (
     channels: ChannelSource,
@@ -267,7 +268,7 @@ export async function withChannels<T>(
     optional === session ? instances : new Instances(optional),
   );
   try {
-    return await work(await session.channels(), () => session.connect(), instances, directory);
+    return await work(await session.channels(flags.onStandby), () => session.connect(), instances, directory);
   } finally {
     await Promise.all([...new Set([session, optional])].map((each) => each.close()));
   }
