@@ -35,7 +35,8 @@ export class CronSchedule {
     const { Cron } = await import('croner');
     const fields = expression.trim().replaceAll(/\s+/g, ' ');
     const [, , hour, , month, weekday] = fields.split(' ');
-    // AWS requires a "?" as its day or weekday. With seconds first, these are the hour and the month.
+    // An AWS expression also has six fields, but begins with the minute, and always has "?" as its day or weekday.
+    // Ours begins with the second, so that "?" lands in our hour or month.
     if (weekday !== undefined && (hour === '?' || month === '?')) {
       const reason = 'this "?" shows the format of AWS, which ends with the year: remove the last field';
       throw invalid('expression', `${expected} (${reason})`);

@@ -118,13 +118,13 @@ export interface ReportedThrottle {
 }
 
 /**
- * Selects events of one subject by sequence. A query without it selects all; that of an older release selects the events
- * that are stalled, past their `maxDeliveries`, or have been failing for two minutes.
+ * Selects events of one subject by sequence. A query without a filter selects all failing events. If it comes from an
+ * older release, it selects only events that are stalled, past their `maxDeliveries`, or failing for two minutes.
  */
 export interface EventFilter {
   readonly subject: string;
   readonly sequences: readonly number[];
-  /** The timestamp of each sequence, to ask which of the events were acked. */
+  /** The events' timestamps, in the order of `sequences`. If set, the reply also lists which of these events were acked. */
   readonly timestampsNs?: readonly number[] | undefined;
 }
 

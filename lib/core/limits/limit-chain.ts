@@ -54,7 +54,10 @@ export class LimitChain {
     for (const limit of this.limits) limit.release?.();
   }
 
-  /** Drops what it has taken for the next run. A point of a rate limit that was saved would exceed the rate later. */
+  /**
+   * Makes the next run take every limit again. A rate limit's point is not kept for that run, since spending an old point
+   * together with new ones would exceed the rate.
+   */
   reset(): void {
     this.takenCount = 0;
   }

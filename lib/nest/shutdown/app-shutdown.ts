@@ -56,7 +56,10 @@ export class AppShutdown implements ShutdownHooks {
     this.hasDeferredClose = true;
   }
 
-  /** True once after {@link deferNextClose}: this call of the server's `close()` must leave the session open. */
+  /**
+   * Whether the server's `close()` must only drain, and leave the session open for the app's shutdown hooks. This is true
+   * for the first call after {@link deferNextClose}, and false for later calls.
+   */
   takeDeferredClose(): boolean {
     const { isCloseDeferred } = this;
     this.isCloseDeferred = false;

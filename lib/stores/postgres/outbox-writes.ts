@@ -40,7 +40,8 @@ export const eventArrays = `unnest(${columnTypes.map((type, index) => arrayParam
 
 export const eventValues = `$1, subject, id, key, headers, decode(payload, 'base64'), ttl_ms, added_at, due_at`;
 
-// The conditions always hold. Postgres evaluates them before it takes a position from the sequence.
+// Both WHERE clauses are always true, and exist for their side effects. Postgres evaluates them before the row gets its
+// position from the sequence, so the event's key is locked by then.
 const oneEvent = `SELECT $1, $2, $3, $4, $5, decode($6, 'base64'), $7, $8, $9
   WHERE concat(${lockBucket(toBucket('$4'))}, ${markAsNumbered}) = 'on'`;
 

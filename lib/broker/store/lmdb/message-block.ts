@@ -118,7 +118,7 @@ export class MessageBlock {
     return this.ends[sequence - this.firstSequence] ?? blockHeadBytes;
   }
 
-  /** What was read before keeps its bytes: a block that grows moves to a new buffer. */
+  /** Grows into a new buffer and leaves the old one intact, since messages that were already read point into it. */
   private reserve(bytes: number): void {
     if (this.buffer.length >= bytes) return;
     const doubled = Math.min(Math.max(firstBytes, this.buffer.length * 4), largestBytes);

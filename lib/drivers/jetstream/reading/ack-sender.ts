@@ -107,7 +107,10 @@ export class AckSender implements MessageAcks {
     return unacked.length;
   }
 
-  /** Repeats one in-progress ack as a request after all others of this tick. Its reply confirms them all. */
+  /**
+   * Confirms the in-progress acks of this tick with one round trip: it waits until they are sent, and resends one of them
+   * as a request. The server processes acks in order, so its reply also confirms the earlier ones.
+   */
   private async confirmExtensions(): Promise<boolean> {
     await Promise.resolve();
     const reply = this.extending?.messages.find(({ isNakked }) => !isNakked)?.reply;
