@@ -4,11 +4,16 @@ import { join } from 'node:path';
 
 const page = readFileSync(join(import.meta.dirname, '..', 'docs', 'start', 'nx.md'), 'utf8');
 
-/** Adds the page's webpack configuration and the tarball. Returns the path that the page installs. */
+// The page has these two steps only until the first publish, but the test always installs a tarball.
+const vendored = './vendor/nestjs-stan.tgz';
+const assets = "assets: [{ input: 'vendor', glob: 'nestjs-stan.tgz', output: 'vendor' }]";
+
+/** Adds the page's webpack configuration and the tarball. Returns the path to install. */
 export function applyNxRecipe(workspace, tarball) {
   const [, file, config] = find(/```js\n\/\/ (\S+)\n([\s\S]*?)```/);
-  writeFileSync(join(workspace, file), config);
-  const [, vendored] = find(/^npm i (\S+\.tgz)/m);
+  if (page.includes('.tgz') && !(page.includes(`npm i ${vendored}`) && page.includes(assets)))
+    throw new Error(`expected docs/start/nx.md to install ${vendored} and to set ${assets}`);
+  writeFileSync(join(workspace, file), config.replace('assets: []', assets));
   cpSync(tarball, join(workspace, vendored));
   return vendored;
 }

@@ -17,7 +17,7 @@ jobs:
           [ "$GITHUB_REF_NAME" = "$expected" ] || { echo "expected the tag $expected, got $GITHUB_REF_NAME"; exit 1; }
       - name: Check that the pages do not call the package unpublished
         run: |
-          ! git grep -n 'unpublished:start' README.md docs || { echo 'replace these passages: see contributing/releasing.md'; exit 1; }
+          ! git grep -n 'unpublished:start' README.md docs || { echo 'run scripts/mark-published.mjs: see contributing/releasing.md'; exit 1; }
       # npm accepts provenance only if the manifest names the repository that has built the package.
       - name: Name the repository in the manifest
         run: |

@@ -70,9 +70,11 @@ describe('docs/start/example-service.md', () => {
     expect((await harness.emitted('payment:refused')).data).toEqual({ orderId: unpaid, amount: 20 });
   });
 
-  it('has a Dockerfile that copies the packed package before it installs', async () => {
+  it('shows how to copy the tarball into the image if, and only if, the README installs from one', async () => {
     const { name } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
-    expect(page).toContain(`COPY package*.json ${name}-*.tgz ./\nRUN npm ci\n`);
+    const readme = await readFile(join(root, 'README.md'), 'utf8');
+    expect(page).toContain('COPY package*.json ./\nRUN npm ci\n');
+    expect(page.includes(`COPY package*.json ${name}-*.tgz ./`)).toBe(readme.includes(`npm i ./${name}-*.tgz`));
   });
 
   it('has a manifest that fits the schema of Kubernetes', () => {
