@@ -1,4 +1,4 @@
-// `node scripts/release.mjs 1.2.3` names the "Unreleased" sections of the changelog and the upgrade notes, sets the version
+// `node scripts/release.mjs 1.2.3` names the unreleased section of the changelog and the new upgrade notes, sets the version
 // of the package and of the sample's image, records its API and commits. It tags that commit if the gate passes on it.
 // Before all that, it runs each part of .ci/long that has not yet passed on this code; further arguments go to the grid.
 // Pushing the tag publishes the package: see contributing/releasing.md.
@@ -27,16 +27,8 @@ if (git('rev-parse', 'HEAD') !== tested || git('status', '--porcelain') !== '')
 run('npm', 'run', 'build');
 
 const date = new Date().toISOString().slice(0, 10);
-edit('CHANGELOG.md', (text) =>
-  text
-    .replace('\n## Unreleased\n', `\n## ${version} (${date})\n`)
-    .replaceAll('upgrading.md#unreleased', `upgrading.md#${version.replaceAll('.', '')}`),
-);
-edit('docs/reference/upgrading.md', (text) =>
-  text
-    .replace('\n## Unreleased\n', `\n## ${version}\n`)
-    .replace('\n### Other changes\n', `\n### Other changes in ${version}\n`),
-);
+edit('CHANGELOG.md', (text) => text.replace('\n## Unreleased\n', `\n## ${version} (${date})\n`));
+edit('docs/reference/upgrading.md', (text) => text.replaceAll('- (unreleased)', `- (${version})`));
 for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]').split('\n'))
   edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');

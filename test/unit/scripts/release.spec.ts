@@ -13,7 +13,7 @@ function release(gate: string, long = '') {
   const files = {
     'package.json': JSON.stringify({ name: 'example', version: '1.0.0', scripts: { build: 'exit 0' } }),
     'CHANGELOG.md': '# Changelog\n\n## Unreleased\n',
-    'docs/reference/upgrading.md': '# Upgrading\n\n## Unreleased\n',
+    'docs/reference/upgrading.md': '# Upgrading\n\n- (unreleased) A note\n',
     'compose.yml': `image: ${['nestjs-stan-sample', '1.0.0'].join(':')}`,
     'scripts/release.mjs': readFileSync(new URL('../../../scripts/release.mjs', import.meta.url)),
     'scripts/api-check.mjs': '',
@@ -42,6 +42,10 @@ describe('the release script', () => {
       tags: 'v1.1.0',
       changes: '',
     });
+  });
+
+  it('gives the unreleased upgrade notes the version', () => {
+    expect(release('grep -F "(1.1.0) A note" docs/reference/upgrading.md')).toMatchObject({ status: 0 });
   });
 
   it('leaves no commit, tag or change if the gate fails', () => {
