@@ -1,5 +1,6 @@
 import { createReadStream } from 'node:fs';
-import { describeFileError, redactPath } from '../../core/errors/redact.js';
+import { errorText } from '../../core/errors/describe.js';
+import { describeFileError, redactSecrets } from '../../core/errors/redact.js';
 import { formatBytes } from '../../core/util/format.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { UsageError } from '../shared/cli-io.js';
@@ -22,9 +23,11 @@ export async function readInput(argument: string | undefined, file: string | und
     throw new UsageError('pass the payload either as an argument or with --file, not both');
   if (argument !== undefined && argument !== '-') return { source: 'the argument', bytes: Buffer.from(argument) };
   if (file !== undefined && file !== '-')
-    return readStream(createReadStream(file), redactPath(file)).catch((error: unknown) => {
+    return readStream(createReadStream(file), redactSecrets(file)).catch((error: unknown) => {
       if (error instanceof UsageError) throw error;
-      throw new UsageError(`--file cannot be read: ${describeFileError(file, error)}`);
+      // The payload itself may have been passed by mistake, and may hold secrets.
+      const isPath = !/["{\n]/.test(file) && redactSecrets(file) === file;
+      throw new UsageError(`--file cannot be read: ${isPath ? errorText(error) : describeFileError(file, error)}`);
     });
   const stdin = io.openStdin();
   if (stdin.isTTY === true && (argument ?? file) === undefined)

@@ -57,6 +57,13 @@ contract('emit', (t) => {
     ['several events would share an id', ['1\n2', '--id', 'a'], '--id cannot be used with 2 events'],
     ['a header has no value', ['1', '--header', 'tenant'], '--header takes name=value'],
     ['the file is missing', ['--file', 'missing.json'], '--file cannot be read'],
+    [
+      'a file with a relative path is missing',
+      ['--file', 'order.json'],
+      "no such file or directory, open 'order.json'",
+    ],
+    ['the file is not JSON', ['--file', 'README.md'], 'README.md'],
+    ['--file is given the payload', ['--file', '{"pin":1}'], 'is not shown'],
     ['it gets both an argument and a file', ['1', '--file', 'nest-cli.json'], 'not both'],
   ])('sends nothing if %s', async (_condition, argv, message) => {
     const subject = fresh('order');
