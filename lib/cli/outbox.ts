@@ -6,6 +6,7 @@ import { formatPayload } from '../admin/shared/payload.js';
 import { printable } from '../core/errors/printable.js';
 import { parseText } from '../core/options/parse-settings.js';
 import { formatAge, formatBytes, formatCount } from '../core/util/format.js';
+import { printWarnings } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
 import { CommandError, printLine, printMessage } from './shared/cli-io.js';
 import { acceptConnectionFlags } from './shared/connection.js';
@@ -26,7 +27,7 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--limit <count>', 'list at most this many', toSequence, 50)
     .option('--json', 'print JSON');
   onRun(list, (flags: OutboxFlags & { readonly limit: number; readonly json?: boolean }) =>
-    run(flags, async (outbox) => {
+    run(flags, io, async (outbox) => {
       const { items, next } = await outbox.list(flags);
       if (flags.json === true) printJson(io, items);
       else printItems(items, io);
@@ -40,7 +41,7 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
   onRun(
     retry.argument('[id]', 'the id of one event (default: all refused events)'),
     (id: string | undefined, flags: OutboxFlags) =>
-      run(flags, async (outbox) => {
+      run(flags, io, async (outbox) => {
         const { done } = await outbox.retry({ service: flags.service, subject: flags.subject, id });
         printLine(
           io.stdout,
@@ -58,10 +59,12 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--yes', 'do not ask for confirmation');
   onRun(discard, async (id: string | undefined, flags: OutboxFlags & { readonly yes?: boolean }) => {
     const { service, subject, yes = false } = flags;
-    if (id !== undefined) return run(flags, (outbox) => discardEvent(outbox, { service, subject, id }, yes, io));
+    if (id !== undefined) return run(flags, io, (outbox) => discardEvent(outbox, { service, subject, id }, yes, io));
     if (subject === undefined)
       throw new CommandError('name the id of one event, or discard all events of a subject with --subject');
-    return run({ ...flags, hasSlowQueries: true }, (outbox) => discardSubject(outbox, { service, subject }, yes, io));
+    return run({ ...flags, hasSlowQueries: true }, io, (outbox) =>
+      discardSubject(outbox, { service, subject }, yes, io),
+    );
   });
 
   return runProgram(program, argv, io);
@@ -75,9 +78,9 @@ function addFlags(command: Command): Command {
     .option('--subject <subject>', 'only events of this subject', toSubject);
 }
 
-function run(flags: OutboxFlags, work: (outbox: StanAdminOutbox) => Promise<void>): Promise<void> {
+function run(flags: OutboxFlags, io: CliIo, work: (outbox: StanAdminOutbox) => Promise<void>): Promise<void> {
   return withStores(flags, async (stores) => {
-    const { outbox } = new StanAdmin({ stores });
+    const { outbox } = new StanAdmin({ stores, log: (message) => printMessage(io.stderr, message) });
     if ((await outbox.list({ limit: 1 })).sources === 0) throw new CommandError(describeMissingOutbox(flags.schema));
     await work(outbox);
   });
@@ -127,15 +130,12 @@ async function discardSubject(
   isConfirmed: boolean,
   io: CliIo,
 ): Promise<void> {
-  let owners: readonly string[] = [];
   const confirm: OutboxDiscardAllRequest['confirm'] = async ({ waiting, refused, later }, services) => {
-    owners = services;
     const events = `${refused} refused, ${waiting} waiting and ${later} delayed events of ${services.join(', ')} on ${request.subject}`;
-    if (!isConfirmed)
-      await askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
+    await askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
   };
-  const { done } = await outbox.discardAll({ ...request, confirm });
-  for (const service of owners) printMessage(io.stderr, `discarded events from the outbox of "${service}"`);
+  const { done, warnings } = await outbox.discardAll({ ...request, confirm: isConfirmed ? undefined : confirm });
+  printWarnings(io, warnings);
   printMessage(io.stdout, `discarded ${formatCount(done, 'event')} on ${request.subject}`);
 }
 

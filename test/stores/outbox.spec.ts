@@ -747,6 +747,42 @@ function worksEndToEnd(
       expect(JSON.parse((await run(['list', '--json'])).out)).toMatchObject([{ subject: 'tickets' }]);
     });
 
+    /** Confirms the discard of a delayed event, after that event was rescheduled and two others were added. */
+    async function discardDuringChanges(...argv: string[]) {
+      const { store, flags } = create();
+      const [orders, tickets] = [await open(store), await open(store, 'tickets')];
+      const add = (outbox: typeof orders, id: string, year: number) =>
+        store.transaction((tx) =>
+          outbox.add(tx, createEvent(id, { addedAtMs: Date.UTC(year), dueAtMs: Date.UTC(year) })),
+        );
+      await add(orders, 'unchanged', 2102);
+      await add(orders, 'rescheduled', 2102);
+      const ask = async () => {
+        await add(orders, 'rescheduled', 2101);
+        await add(orders, 'new', 2100);
+        await add(tickets, 'other', 2103);
+        return 'y';
+      };
+      const io = testIo();
+      const code = await runCli(['outbox', 'discard', ...argv, ...flags], { ...io, ask });
+      const left = await store.openAdmin().outbox.list({}, Date.now(), 10);
+      return { code, out: io.out(), err: io.err(), left: left.map(({ id }) => id) };
+    }
+
+    it('keeps the events of a subject that are added or rescheduled during the question', async () => {
+      expect(await discardDuringChanges('--subject', 'orders')).toEqual({
+        code: 0,
+        out: 'discarded 1 event on orders\n',
+        err: 'discarded events from the outbox of "orders"\nkept 3 events that arrived in the meantime\n',
+        left: ['new', 'rescheduled', 'other'],
+      });
+    });
+
+    it('keeps a named event that is rescheduled during the question', async () => {
+      const left = ['new', 'rescheduled', 'unchanged', 'other'];
+      expect(await discardDuringChanges('rescheduled')).toMatchObject({ code: 2, left });
+    });
+
     it('reports a database without an outbox', async () => {
       const [io, { store, flags }] = [testIo(), create()];
       await store.prepare();

@@ -85,7 +85,7 @@ export interface StanAdminOutbox {
   retry(request?: OutboxRequest): Promise<ActionResult>;
   /** Deletes one event, so that later events of its key are published. */
   discard(request: OutboxDiscardRequest): Promise<ActionResult>;
-  /** Deletes all events of a subject, including delayed ones and any that are added during `confirm`. */
+  /** Deletes all events of a subject, including delayed ones. Events that are added during `confirm` stay, with a warning. */
   discardAll(request: OutboxDiscardAllRequest): Promise<ActionResult>;
 }
 

@@ -1,6 +1,8 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { isObject } from '../../core/options/rules.js';
-import type { OutboxEntry, OutboxFilter } from '../../core/store/outbox-admin.js';
+import type { OutboxEntry, OutboxFilter, OutboxSnapshot } from '../../core/store/outbox-admin.js';
+import type { OutboxStats } from '../../core/store/outbox-store.js';
+import { formatCount } from '../../core/util/format.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';
@@ -54,7 +56,7 @@ export class Outbox implements Api.StanAdminOutbox {
         matches.push({ store, entry });
     const missing = new AdminError(
       'STAN_NOT_FOUND',
-      `the outbox has no event with the id "${id}"; it may have been published`,
+      `the outbox has no event with the id "${id}"; it may have been published or rescheduled`,
     );
     if (matches[0] === undefined) throw missing;
     const { store, entry } = matches[0];
@@ -79,24 +81,48 @@ export class Outbox implements Api.StanAdminOutbox {
     is.assertRequest('outbox.discardAll', request, rules);
     const { service, subject, confirm } = request;
     const counts = { waiting: 0, refused: 0, later: 0 };
-    const [stores, services] = [new Set<Store>(), new Set<string>()];
+    const filter = { service, subject };
+    const parts: { readonly store: Store; readonly name: string; readonly snapshot: OutboxSnapshot | undefined }[] = [];
     for (const store of this.context.stores) {
-      const found = await store.read(async ({ outbox }) =>
-        (await outbox.exists()) ? outbox.stats(Date.now(), { service, subject }) : undefined,
-      );
-      for (const [name, stats] of found ?? []) {
-        stores.add(store);
-        services.add(name);
+      if (!(await store.read(({ outbox }) => outbox.exists()))) continue;
+      // The snapshot comes first, so that the counts include all of its events.
+      const snapshot =
+        confirm === undefined
+          ? undefined
+          : await store.read(async ({ outbox }) => outbox.snapshot?.(filter), discardAllTimeoutMs);
+      for (const [name, stats] of await readStats(store, filter)) {
+        parts.push({ store, name, snapshot });
         for (const state of ['waiting', 'refused', 'later'] as const) counts[state] += stats[state];
       }
     }
-    if (stores.size === 0) throw new AdminError('STAN_NOT_FOUND', `the outbox has no event on "${subject}"`);
-    await confirm?.(counts, [...services]);
+    if (parts.length === 0) throw new AdminError('STAN_NOT_FOUND', `the outbox has no event on "${subject}"`);
+    await confirm?.(counts, [...new Set(parts.map(({ name }) => name))]);
     let done = 0;
-    for (const store of stores)
-      done += await store.write(({ outbox }) => outbox.discardAll({ service, subject }), discardAllTimeoutMs);
-    return { done, remaining: 0, warnings: [] };
+    for (const { store, name, snapshot } of parts) {
+      const count = await store.write(
+        ({ outbox }) => (snapshot ?? outbox).discardAll({ service: name, subject }),
+        discardAllTimeoutMs,
+      );
+      if (count > 0) this.context.session.log(`discarded events from the outbox of "${name}"`);
+      done += count;
+    }
+    const kept = confirm === undefined ? 0 : await countEvents(new Set(parts.map(({ store }) => store)), filter);
+    const warnings = kept === 0 ? [] : [`kept ${formatCount(kept, 'event')} that arrived in the meantime`];
+    return { done, remaining: 0, warnings };
   }
+}
+
+function readStats(store: Store, filter: OutboxFilter): Promise<ReadonlyMap<string, OutboxStats>> {
+  return store.read(({ outbox }) => outbox.stats(Date.now(), filter));
+}
+
+/** Leaves out a store that fails, since a finished deletion must not be reported as an error. */
+async function countEvents(stores: Iterable<Store>, filter: OutboxFilter): Promise<number> {
+  let count = 0;
+  for (const store of stores)
+    for (const [, { waiting, refused, later }] of await readStats(store, filter).catch(() => []))
+      count += waiting + refused + later;
+  return count;
 }
 
 /** A subject may have millions of events. */

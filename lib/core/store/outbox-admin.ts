@@ -15,12 +15,16 @@ export interface OutboxAdmin {
   list(filter: OutboxFilter, now: number, limit: number): Promise<OutboxEntry[]>;
   /** Makes refused events ready now, and returns their number. */
   retry(filter: OutboxFilter): Promise<number>;
-  /** Deletes one event. False if it is already gone. */
+  /** Deletes one event. False if it is already gone, or was rescheduled. */
   discard(entry: OutboxEntry): Promise<boolean>;
   /** Deletes all events that match the filter, and returns their number. */
   discardAll(filter: OutboxFilter): Promise<number>;
+  /** Records which events match now. The result's `discardAll()` spares those that are added or rescheduled later. */
+  snapshot?(filter: OutboxFilter): Promise<OutboxSnapshot>;
   readPayload(entry: OutboxEntry): Promise<Buffer | undefined>;
 }
+
+export type OutboxSnapshot = Pick<OutboxAdmin, 'discardAll'>;
 
 export interface OutboxFilter {
   readonly service?: string | undefined;

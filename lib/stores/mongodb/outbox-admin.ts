@@ -1,5 +1,5 @@
 import { getRelayStates } from '../../core/outbox/heartbeat.js';
-import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/store/outbox-admin.js';
+import type { OutboxAdmin, OutboxEntry, OutboxFilter, OutboxSnapshot } from '../../core/store/outbox-admin.js';
 import type { OutboxStats } from '../../core/store/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { hasCode } from './driver.js';
@@ -65,12 +65,28 @@ export class MongoOutboxAdmin implements OutboxAdmin {
     return (await this.events.updateMany(refused, { $set: { dueAtMs: null } })).matchedCount;
   }
 
-  async discard({ ref }: OutboxEntry): Promise<boolean> {
-    return (await this.events.deleteOne({ _id: ref })).deletedCount > 0;
+  async discard({ ref, addedAtMs }: OutboxEntry): Promise<boolean> {
+    return (await this.events.deleteOne({ _id: ref, addedAtMs })).deletedCount > 0;
   }
 
   async discardAll(filter: OutboxFilter): Promise<number> {
     return (await this.events.deleteMany(toMatch(filter))).deletedCount;
+  }
+
+  async snapshot(filter: OutboxFilter): Promise<OutboxSnapshot> {
+    const found = await this.events.aggregate([{ $match: toMatch(filter) }, { $project: { addedAtMs: 1 } }]).toArray();
+    const discardAll = async (narrower: OutboxFilter): Promise<number> => {
+      let count = 0;
+      for (let start = 0; start < found.length; start += deleteBatchSize) {
+        const batch = found.slice(start, start + deleteBatchSize);
+        const ids = batch.map(({ _id }) => _id);
+        // A rescheduled event keeps its `_id`.
+        const $expr = { $in: [['$_id', '$addedAtMs'], batch.map(({ _id, addedAtMs }) => [_id, addedAtMs])] };
+        count += (await this.events.deleteMany({ ...toMatch(narrower), _id: { $in: ids }, $expr })).deletedCount;
+      }
+      return count;
+    };
+    return { discardAll };
   }
 
   async readPayload({ ref }: OutboxEntry): Promise<Buffer | undefined> {
@@ -80,6 +96,7 @@ export class MongoOutboxAdmin implements OutboxAdmin {
 }
 
 const namespaceNotFound = 26;
+const deleteBatchSize = 500;
 
 function toMatch({ service, subject, id }: OutboxFilter): object {
   return Object.fromEntries(Object.entries({ service, subject, id }).filter(([, value]) => value !== undefined));

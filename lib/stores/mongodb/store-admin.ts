@@ -26,6 +26,7 @@ export function createMongoAdmin<Session>(
       stats: async (...args) => (await getOutbox()).stats(...args),
       relays: async () => (await getOutbox()).relays(),
       discardAll: async (...args) => new MongoOutboxAdmin(await getDatabase(), prefix).discardAll(...args),
+      snapshot: async (...args) => new MongoOutboxAdmin(await getDatabase(), prefix).snapshot(...args),
       list: async (...args) => (await getOutbox()).list(...args),
       retry: async (...args) => (await getOutbox()).retry(...args),
       discard: async (...args) => (await getOutbox()).discard(...args),

@@ -1,6 +1,7 @@
 import { getRelayStates } from '../../core/outbox/heartbeat.js';
-import type { OutboxAdmin, OutboxEntry, OutboxFilter } from '../../core/store/outbox-admin.js';
+import type { OutboxAdmin, OutboxEntry, OutboxFilter, OutboxSnapshot } from '../../core/store/outbox-admin.js';
 import type { OutboxStats } from '../../core/store/outbox-store.js';
+import { arrayParameter } from './array-parameters.js';
 import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
 import { stateColumn, statsColumns, toStats } from './outbox-stats.js';
@@ -67,25 +68,44 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
     return (await this.query(text, [service, subject, id])).length;
   }
 
-  async discard({ id, ref }: OutboxEntry): Promise<boolean> {
-    return (
-      (await this.query(`DELETE FROM ${this.table} WHERE id = $1 AND position = $2 RETURNING id`, [id, ref])).length > 0
-    );
+  async discard({ id, ref, addedAtMs }: OutboxEntry): Promise<boolean> {
+    const text = `DELETE FROM ${this.table} WHERE id = $1 AND position = $2 AND added_at = $3 RETURNING id`;
+    return (await this.query(text, [id, ref, addedAtMs])).length > 0;
   }
 
-  async discardAll({ service, subject, id }: OutboxFilter): Promise<number> {
+  discardAll({ service, subject, id }: OutboxFilter): Promise<number> {
+    return this.deleteWhere(matchFilter(1), [service ?? null, subject ?? null, id ?? null]);
+  }
+
+  async snapshot(filter: OutboxFilter): Promise<OutboxSnapshot> {
     const [row = {}] = await this.query(
-      `WITH deleted AS (DELETE FROM ${this.table} WHERE ${matchFilter(1)} RETURNING 1) SELECT count(*) AS total FROM deleted`,
-      [service ?? null, subject ?? null, id ?? null],
+      `SELECT CAST(array_agg(${eventHash}) AS text) AS hashes FROM ${this.table} WHERE ${matchFilter(1)}`,
+      [filter.service ?? null, filter.subject ?? null, filter.id ?? null],
     );
-    return Number(getCells(row)[0]);
+    // `IS TRUE` makes it a hash lookup. As a join, it may become a nested loop if the table's statistics are out of date.
+    const condition = `${matchFilter(1)} AND (${eventHash} IN (SELECT unnest(${arrayParameter(4, 'bigint')}))) IS TRUE`;
+    return {
+      discardAll: ({ service, subject, id }) =>
+        this.deleteWhere(condition, [service ?? null, subject ?? null, id ?? null, row['hashes'] ?? '{}']),
+    };
   }
 
   async readPayload({ id, ref }: OutboxEntry): Promise<Buffer | undefined> {
     const [row] = await this.query(`SELECT payload FROM ${this.table} WHERE id = $1 AND position = $2`, [id, ref]);
     return row === undefined ? undefined : toBuffer(row['payload']);
   }
+
+  private async deleteWhere(condition: string, values: unknown[]): Promise<number> {
+    const [row = {}] = await this.query(
+      `WITH deleted AS (DELETE FROM ${this.table} WHERE ${condition} RETURNING 1) SELECT count(*) AS total FROM deleted`,
+      values,
+    );
+    return Number(getCells(row)[0]);
+  }
 }
+
+/** Identifies one of millions of events in a few bytes. It omits the position, which changes when an event becomes due. */
+const eventHash = `hashtextextended(concat_ws(' ', service, subject, id, added_at), 0)`;
 
 /** A condition on three parameters, from number `first` on. A null matches everything. */
 function matchFilter(first: number): string {
