@@ -46,7 +46,7 @@ export class Parked implements Api.StanAdminParked {
     if (version <= upTo && ifParked === 'reject')
       throw new AdminError(
         'STAN_REJECTED',
-        `${name} has arrived and is parked, so skipping up to ${upTo} would delete it: see parked.list() for the ` +
+        `${name} has arrived and is parked, so skipping up to ${upTo} would delete it: list the parked events again to see the ` +
           'versions that are still missing; nothing was changed',
       );
     await store.write((admin) => admin.skipVersions(entity, upTo));

@@ -262,8 +262,12 @@ function createSkipAction({ service, stream, key, state, expected, version, park
     confirmLabel: 'Skip',
     isDestructive: true,
     route: 'parked/skip',
-    body: () => ({ service, stream, key, upTo }),
-    describeResult: () => `Skipped ${versions} of ${stream} ${key}.`,
+    // A missing version may arrive while the dialog is open. It is then parked, or applied.
+    body: () => ({ service, stream, key, upTo, ...(state === 'missing' && { ifParked: 'reject' }) }),
+    describeResult: (done) =>
+      done === 0
+        ? 'Nothing is left to skip.'
+        : `Skipped ${describeVersions(upTo - done + 1, upTo)} of ${stream} ${key}.`,
   };
 }
 

@@ -91,7 +91,10 @@ export const actions = {
   'retries/dead-letter': (admin, input, by) =>
     admin.retries.deadLetter({ ...readParameters(input, { service: text }, retrySelection), by }),
   'parked/retry': (admin, input) => admin.parked.retry(readParameters(input, entity, {})),
-  'parked/skip': (admin, input) => admin.parked.skip(readParameters(input, { ...entity, upTo: wholeNumber(0) }, {})),
+  'parked/skip': (admin, input) =>
+    admin.parked.skip(
+      readParameters(input, { ...entity, upTo: wholeNumber(0) }, { ifParked: oneOf('delete', 'reject') }),
+    ),
 } satisfies Record<string, (admin: StanAdmin, input: Input, by: string) => Promise<ActionResult>>;
 
 export type ReadRoute = 'overview' | keyof typeof reads;

@@ -207,6 +207,8 @@ describe.each([
         status: 400,
         body: { code: 'STAN_INVALID_PARAMETER', message: expect.stringContaining(`"${name}"`) },
       });
+    const skip = { service: 'a', stream: 'b', key: 'c', upTo: 1, ifParked: 'keep' };
+    expect((await call(dashboard, 'api/parked/skip', { body: skip })).body.message).toContain('one of delete, reject');
   });
 });
 

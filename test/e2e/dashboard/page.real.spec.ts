@@ -450,7 +450,11 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       const order = { service, stream: 'order' };
       expect(await press('Retry order x')).toEqual(['parked/retry', { ...order, key: 'x' }]);
       expect(await press('Skip order x', 'Skip')).toEqual(['parked/skip', { ...order, key: 'x', upTo: 3 }]);
-      expect(await press('Skip order y', 'Skip')).toEqual(['parked/skip', { ...order, key: 'y', upTo: 5 }]);
+      expect(await press('Skip order y', 'Skip')).toEqual([
+        'parked/skip',
+        { ...order, key: 'y', upTo: 5, ifParked: 'reject' },
+      ]);
+      await shows(page.locator('body'), /Skipped version 5 of order y/);
       await page.evaluate('location.hash = "#/find?subject=a&sequence=7&deadLetter=4"');
       await shows(page.getByRole('main'), /may not be the event of dead letter 4/);
       const added = { service, subject, sequences: [7] };
