@@ -132,7 +132,10 @@ export class StanAdmin {
     return forget(this.context, request);
   }
 
-  /** Closes the connection to the broker. The stores stay open. */
+  /**
+   * Closes the connection to the broker. The stores stay open. A running action on retries or dead letters first finishes
+   * the events that it has begun, and rejects if others are left.
+   */
   close(): Promise<void> {
     return this.context.session.close();
   }
@@ -209,6 +212,7 @@ function createContext(options: StanAdminOptions): AdminContext {
     view: new EventView(redact, payloadBytes, settings.traceUrl),
     limits: { timeMs, actionEntries, searchedEvents, indexedEntries, payloadBytes },
     hasOwnClientId: clientId !== undefined,
+    lockMutexes: new Map(),
     mayCreateChannels: settings.mayCreateChannels ?? false,
   };
 }

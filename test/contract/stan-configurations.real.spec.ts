@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { emitAll, listenerFor, upTo } from '../support/contract.js';
+import { createDeadLetterBytes } from '../support/dead-letters.js';
 import { findRealServer, startRealServer } from '../support/real-server.js';
+import { runCommand } from '../support/run-command.js';
 import { startStanApp, startStanClient } from '../support/stan-app.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually } from '../support/wait.js';
@@ -35,6 +37,23 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
     });
     await expect(service).rejects.toMatchObject({ code: 'STAN_SUBSCRIBE_FAILED', retryable: false });
     await expect(service).rejects.toThrow(/Permissions Violation for Publish to "_STAN\.sub\..*user's permissions/);
+  });
+
+  it('drops a dead letter with a warning if the server allows no second connection for the lock', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-conf-'));
+    cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
+    writeFileSync(join(folder, 'stan.conf'), 'max_connections: 6');
+    const broker = await startRealServer({ args: ['-c', join(folder, 'stan.conf')] });
+    await (await startStanClient(broker)).emitAsync('orders:dead', JSON.parse(createDeadLetterBytes({}).toString()));
+    // Leave room for one connection. How many the streaming server itself has depends on its version.
+    const { connections } = await (await fetch(new URL('/varz', broker.monitoringUrl))).json();
+    for (let count = connections; count < 5; count += 1) await (await startStanClient(broker)).emitAsync('other', {});
+    const flags = ['--subject', 'orders:dead', '--client-id', 'ann', '--timeout', '3000'];
+    expect(await runCommand(broker, 'dead-letters', 'drop', '1', ...flags)).toEqual({
+      exitCode: 0,
+      out: 'dead letter 1 dropped\n',
+      err: expect.stringMatching(/continuing without a lock .*maximum connections exceeded/),
+    });
   });
 
   it('names the permission that a user needs to receive publish acks', async () => {

@@ -1,4 +1,5 @@
 import { hostname, userInfo } from 'node:os';
+import type { Mutex } from '../../core/util/synchronization.js';
 import type { StanAdminLimits } from '../api/options.js';
 import type { DirectoryReader } from './directory-reader.js';
 import type { ChannelList } from './channel-list.js';
@@ -17,8 +18,10 @@ export interface AdminContext {
   readonly stores: readonly Store[];
   readonly view: EventView;
   readonly limits: Readonly<Record<keyof StanAdminLimits, number>>;
-  /** True if the caller chose the client id. On STAN it then serves as the lock on dead letters. */
+  /** True if the caller chose the client id. */
   readonly hasOwnClientId: boolean;
+  /** Orders this admin's own calls of `whileLocked()`, by subject. */
+  readonly lockMutexes: Map<string, Mutex>;
   /** See `StanAdminOptions.mayCreateChannels`. */
   readonly mayCreateChannels: boolean;
 }

@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { AdminError } from '../../core/errors/admin.js';
-import { DuplicateClientIdError } from '../../core/errors/connection.js';
+import { ConnectFailedError, DuplicateClientIdError } from '../../core/errors/connection.js';
 import { errorText } from '../../core/errors/describe.js';
 import { nsPerMs } from '../../core/util/clock.js';
+import { Mutex } from '../../core/util/synchronization.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isAlreadyExists } from '../../drivers/jetstream/jetstream-api.js';
 import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
@@ -28,21 +29,24 @@ function lockingClientId({ purpose, subject }: LockRequest): string {
  * @throws AdminError (STAN_LOCKED) if another process holds the lock
  */
 export async function whileLocked<T>(
-  { session, hasOwnClientId }: AdminContext,
+  context: AdminContext,
   request: LockRequest,
   work: (connection: BrokerConnection) => Promise<T>,
 ): Promise<T> {
-  const { purpose, subject, owner, warn } = request;
+  const { session, hasOwnClientId, lockMutexes } = context;
+  const { subject, owner } = request;
   const api = await session.jetStreamApi();
-  if (api === undefined && !hasOwnClientId) {
-    return session.withClientId(lockingClientId(request), work).catch((cause: unknown) => {
-      // The original error suggests another client id, which would bypass the lock.
-      throw cause instanceof DuplicateClientIdError ? toLockedError(request, undefined, cause) : cause;
-    });
+  if (api === undefined) {
+    const run = (): Promise<T> => withLockingClientId(context, request, work);
+    if (!hasOwnClientId) return run();
+    // Such an admin may be called concurrently, so its calls wait for each other instead of failing as locked.
+    const mutex = lockMutexes.get(subject) ?? new Mutex();
+    lockMutexes.set(subject, mutex);
+    return mutex.run(run);
   }
   const connection = await session.connect();
-  const stream = await api?.findStreamName(subject);
-  if (api === undefined || stream === undefined) return work(connection);
+  const stream = await api.findStreamName(subject);
+  if (stream === undefined) return work(connection);
   const name = lockingClientId(request);
   const config = {
     ...({ durable_name: name, ack_policy: 'explicit', deliver_policy: 'new', filter_subject: subject } as const),
@@ -58,7 +62,7 @@ export async function whileLocked<T>(
   } catch (error) {
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
-      warn(`continuing without a lock (${errorText(error)}): make sure that no other command ${rivals[purpose]} now`);
+      warnOfMissingLock(request, error);
       return work(connection);
     }
     // The holder may have just finished.
@@ -73,6 +77,36 @@ export async function whileLocked<T>(
     clearInterval(renewing);
     await api.deleteConsumer(stream, name).catch(() => undefined);
   }
+}
+
+/** A caller with its own client id may be allowed only that one connection, and then continues without the lock. */
+async function withLockingClientId<T>(
+  { session, hasOwnClientId }: AdminContext,
+  request: LockRequest,
+  work: (connection: BrokerConnection) => Promise<T>,
+): Promise<T> {
+  const own = hasOwnClientId ? await session.connect() : undefined;
+  let hasBegun = false;
+  const begin: typeof work = (connection) => {
+    hasBegun = true;
+    return work(connection);
+  };
+  return session.withClientId(lockingClientId(request), begin).catch((cause: unknown) => {
+    // The original error suggests another client id, which does not help here.
+    if (cause instanceof DuplicateClientIdError) throw toLockedError(request, undefined, cause);
+    if (own === undefined || hasBegun || !isForbidden(cause)) throw cause;
+    warnOfMissingLock(request, cause);
+    return work(own);
+  });
+}
+
+/** No subject contains the client id, so a server can only forbid the connection as a whole. */
+function isForbidden(error: unknown): boolean {
+  return error instanceof ConnectFailedError && /authorization violation|connections exceeded/i.test(error.reason);
+}
+
+function warnOfMissingLock({ purpose, warn }: LockRequest, error: unknown): void {
+  warn(`continuing without a lock (${errorText(error)}): make sure that no other command ${rivals[purpose]} now`);
 }
 
 const rivals = { 'dead-letters': 'changes these dead letters', schedules: 'starts this job' };
