@@ -32,6 +32,7 @@ export interface SessionSetup {
 export class Session {
   private current: { readonly driver: Driver; readonly ready: Promise<BrokerConnection> } | undefined;
   private isClosed = false;
+  private readonly unfinished = new Set<Promise<unknown>>();
 
   constructor(private readonly setup: SessionSetup) {}
 
@@ -95,8 +96,20 @@ export class Session {
     }
   }
 
+  /**
+   * Runs a change of several requests, each with a time limit, that `close()` must not cut in two.
+   * @throws StanClosedError if the session is already closing
+   */
+  async finishBeforeClose<T>(change: () => Promise<T>): Promise<T> {
+    if (this.isClosed) throw new StanClosedError('continue');
+    const result = change();
+    this.unfinished.add(result);
+    return result.finally(() => this.unfinished.delete(result));
+  }
+
   async close(): Promise<void> {
     this.isClosed = true;
+    if (this.unfinished.size > 0) await Promise.allSettled(this.unfinished);
     await this.current?.driver.close();
   }
 
@@ -145,7 +158,7 @@ function logConnection(driver: Driver, { options: { reconnect }, log }: SessionS
       wasOpen && reconnect.giveUpAfterMs === undefined
         ? error.message
         : `not connected to the server; retrying for up to ${reconnect.firstConnectTimeoutMs} ms`;
-    // This error advises another client id, which would bypass the lock.
+    // This error advises another client id, but the id of a lock is fixed.
     const text = error instanceof DuplicateClientIdError ? 'another command is running; waiting for it to finish' : why;
     if (text !== last) log(text);
     last = text;

@@ -1,5 +1,7 @@
 import type { RetryRecord, StoredRetry, WaitingStream } from '../../core/driver/waiting-stream.js';
 import { AdminError } from '../../core/errors/admin.js';
+import { StanClosedError } from '../../core/errors/connection.js';
+import { listed } from '../../core/errors/describe.js';
 import { nearestName } from '../../core/errors/nearest-name.js';
 import type { ThrottleFilter } from '../../core/instances/throttle-requests.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
@@ -129,7 +131,8 @@ export class Retries implements Api.StanAdminRetries {
     const redeliver = async ({ stream, index }: RetrySource, stored: StoredRetry): Promise<keyof typeof counts> => {
       if (deadLetterBy !== undefined && !stored.record.canDeadLetter) return 'kept';
       if (deadline.isOver && counts.done > 0) return 'remaining';
-      if (!(await stream.redeliver(stored, deadLetterBy))) return 'due';
+      // A record that is marked as due without its nak is out of reach for the rest of its backoff.
+      if (!(await this.context.session.finishBeforeClose(() => stream.redeliver(stored, deadLetterBy)))) return 'due';
       index.remove(stored);
       return 'done';
     };
@@ -137,11 +140,16 @@ export class Retries implements Api.StanAdminRetries {
     let wasThrottled = false;
     try {
       const matches = this.toFilter(request);
+      const selections = new Map<(typeof sources)[number], StoredRetry[]>();
       for (const source of sources) {
         const { group, stream, index } = source;
         await index.refresh(stream, () => false);
         const records = index.records.filter((stored) => matches(stored) && includes(group, stored.record.subject));
-        const selected = await stream.omitAcked(records);
+        selections.set(source, await stream.omitAcked(records));
+      }
+      assertUnambiguous(request.sequences ?? [], [...selections.values()].flat());
+      for (const [source, selected] of selections) {
+        const { group } = source;
         const throttles = deadLetterBy === undefined ? selectThrottles(request, group, selected) : [];
         if (throttles.length > 0 && (await this.context.instances.endThrottles(throttles, selected.length === 0)))
           wasThrottled = true;
@@ -152,9 +160,11 @@ export class Retries implements Api.StanAdminRetries {
         });
       }
     } catch (cause) {
+      const stopped = `stopped after ${formatCount(counts.done, 'event')}`;
+      if (cause instanceof StanClosedError)
+        throw new AdminError('STAN_UNAVAILABLE', `${stopped}; the others keep waiting`, { cause });
       if (!isBrokerFailure(cause)) throw cause;
-      const message = `stopped after ${formatCount(counts.done, 'event')}: ${describeBrokerFailure(cause)}`;
-      throw new AdminError('STAN_UNAVAILABLE', message, { cause });
+      throw new AdminError('STAN_UNAVAILABLE', `${stopped}: ${describeBrokerFailure(cause)}`, { cause });
     } finally {
       logGroups(this.context.session, 'will dead-letter', 'event', givenUp);
     }
@@ -264,6 +274,24 @@ const filterRules = {
   upTo: is.sequence,
 };
 const requestRules = { ...filterRules, service: is.required(name) };
+
+/**
+ * Each stream counts from 1, so events of several subjects can have one sequence. A caller that passes the sequences of a
+ * whole list names it once for each of them.
+ * @throws AdminError (STAN_REJECTED) if a sequence selects more subjects than that
+ */
+function assertUnambiguous(sequences: readonly number[], selected: readonly StoredRetry[]): void {
+  const named = new Map<number, { count: number; subjects: Set<string> }>();
+  for (const sequence of sequences)
+    named.set(sequence, { count: (named.get(sequence)?.count ?? 0) + 1, subjects: new Set() });
+  for (const { record } of selected) named.get(record.sequence)?.subjects.add(`"${record.subject}"`);
+  for (const [sequence, { count, subjects }] of named) {
+    if (subjects.size <= count) continue;
+    const describe = (option: string): string =>
+      `${listed([...subjects].sort())} each have a waiting event ${sequence}: choose one with ${option}; nothing was changed`;
+    throw new AdminError('STAN_REJECTED', describe('subject'), { commandMessage: describe('--subject') });
+  }
+}
 
 /**
  * The throttles that would hold back the retried events. A handler without retry records has no such events, so a request

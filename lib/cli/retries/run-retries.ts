@@ -1,9 +1,10 @@
 import type { Command } from 'commander';
-import type { RetryRequest } from '../../admin/index.js';
+import type { RetryRequest, StanAdmin } from '../../admin/index.js';
+import { AdminError } from '../../core/errors/admin.js';
 import { formatCount } from '../../core/util/format.js';
 import { printWarnings, withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
-import { CommandError, printLine } from '../shared/cli-io.js';
+import { CommandError, interruptedBy, isUserFacing, printLine, printMessage, toMessage } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags } from '../shared/connection.js';
 import { createProgram, onRun, runProgram, toHandledSubject, toSequence } from '../shared/program.js';
@@ -47,12 +48,12 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
       const request = { ...toFilter(sequences, flags), service: flags.service };
       if ((request.sequences ?? request.subject ?? request.keys) === undefined && flags.all !== true)
         throw new CommandError('select events by their sequences, --subject or --key, or add --all');
-      const { done, warnings, isServiceUnknown } = await withAdmin(flags, io, (admin) =>
-        admin.retries[method](request),
-      );
-      if (isServiceUnknown === true) throw new CommandError(warnings.join('; '));
-      printWarnings(io, warnings);
-      printLine(io.stdout, `${formatCount(done, 'event')} ${outcome}`);
+      return withInterruptibleAdmin(flags, io, async (admin) => {
+        const { done, warnings, isServiceUnknown } = await admin.retries[method](request);
+        if (isServiceUnknown === true) throw new CommandError(warnings.join('; '));
+        printWarnings(io, warnings);
+        printLine(io.stdout, `${formatCount(done, 'event')} ${outcome}`);
+      });
     });
   };
   addAction('retry', 'retry events in a backoff now', 'retry', 'will be retried now');
@@ -64,6 +65,27 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
   );
 
   return runProgram(program, argv, io);
+}
+
+/** A signal closes the admin, which finishes the events that it has begun. Resolves with the signal's exit code, if any. */
+async function withInterruptibleAdmin(
+  flags: ConnectionFlags,
+  io: CliIo,
+  work: (admin: StanAdmin) => Promise<void>,
+): Promise<number | undefined> {
+  let exitCode: number | undefined;
+  await withAdmin(flags, io, (admin) => {
+    void io.untilStopped().then((signal) => {
+      exitCode = interruptedBy(signal);
+      // `withAdmin()` closes it too, and reports a failure.
+      return admin.close().catch(() => undefined);
+    });
+    return work(admin);
+  }).catch((error: unknown) => {
+    if (exitCode === undefined || !isUserFacing(error)) throw error;
+    printMessage(io.stderr, error instanceof AdminError ? `interrupted: ${toMessage(error)}` : 'interrupted');
+  });
+  return exitCode;
 }
 
 function toFilter(sequences: number[] | undefined, { subject, key: keys }: RetryFlags): Omit<RetryRequest, 'service'> {
