@@ -165,6 +165,8 @@ export interface DeadLetterReplayOutcome {
   /** These are dead letters again, under a new sequence. */
   readonly failedAgain: number;
   readonly pending: number;
+  /** The queue groups that the pending replays wait for. Omitted if none is pending. */
+  readonly pendingGroups?: readonly string[] | undefined;
 }
 
 /**

@@ -48,6 +48,11 @@ export class DeadLetterIndex {
     return this.table.openCount;
   }
 
+  /** The sequence of the last message that was read. */
+  get lastSequence(): number | undefined {
+    return this.lastRead?.sequence;
+  }
+
   get isFull(): boolean {
     return this.table.isFull;
   }

@@ -17,6 +17,7 @@ import { computeDigest, getGroupId, isMarkerOf, readMarker, toEntry, toGroupLabe
 import type { GroupLabel } from './dead-letter-entry.js';
 import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
 import { contains, toDetails, toSummary } from './describe-entry.js';
+import { findFailedReplays } from './find-failed-replays.js';
 import { filterByGroup, groupEntries, otherGroup, toGroup } from './groups.js';
 import { assertReplaysAreKept } from './resolve-queue.js';
 import type { Queue } from './resolve-queue.js';
@@ -144,25 +145,23 @@ export class DeadLetterQueue {
     return this.settle(request, maxEntries, async (entries) => entries.map(dropStep));
   }
 
-  /** The entries that were replayed to their handler, and how many replays of some services are unacked. */
-  async readReplays(): Promise<{ replays: Replay[]; countUnacked: (services: Set<string | undefined>) => number }> {
+  /** The entries that were replayed to their handler, and how many replays of a group are unacked. */
+  async readReplays(): Promise<{ replays: Replay[]; countUnacked: (group: string) => number }> {
     const to = replaySubject(this.subject);
     // A replay is acked after its new dead letter is stored, so the acks have to be read first.
     const channel = await (await this.context.session.channels()).channel(to, ignoreUnavailable);
     await this.reload();
     const { entries } = await this.open();
-    const toEventKey = ({ service, subject, eventSequence }: IndexEntry): string =>
-      [service, subject, eventSequence].join();
-    const latest = new Map(entries.map((entry) => [toEventKey(entry), entry.sequence]));
+    const failedAgain = findFailedReplays(entries, to);
     const replays = entries
       .filter(({ done }) => done?.to === to)
       .map((entry) => ({
-        service: entry.service,
+        group: entry.service ?? '',
         atMs: Date.parse(entry.done?.at ?? ''),
-        hasFailedAgain: latest.get(toEventKey(entry)) !== entry.sequence,
+        hasFailedAgain: failedAgain.has(entry),
       }));
-    const countUnacked = (services: Set<string | undefined>): number => {
-      const inboxes = channel?.subscriptions.filter((one) => services.has(getServiceName(one))) ?? [];
+    const countUnacked = (group: string): number => {
+      const inboxes = channel?.subscriptions.filter((one) => getServiceName(one) === group) ?? [];
       return inboxes.length === 0 ? Infinity : inboxes.reduce((sum, { total }) => sum + total, 0);
     };
     return { replays, countUnacked };
@@ -205,10 +204,13 @@ export class DeadLetterQueue {
           taken.push({ queue, sequence, action, to: send?.subject, bytes: send?.data.length ?? 0 });
         if (!dryRun) onProgress?.(taken.length, selected.length);
       };
-      const logDropped = (): void => {
-        const dropped = new Set(taken.filter(({ action }) => action === 'dropped').map(({ sequence }) => sequence));
-        const groups = selected.filter(({ sequence }) => dropped.has(sequence)).map(({ service }) => service);
-        logGroups(session, dryRun ? 'would drop' : 'dropped', 'dead letter', groups);
+      const logTaken = (): void => {
+        const sequences = new Set(taken.map(({ sequence }) => sequence));
+        const groups = selected.filter(({ sequence }) => sequences.has(sequence)).map(({ service }) => service);
+        if (taken[0]?.action === 'dropped')
+          logGroups(session, dryRun ? 'would drop' : 'dropped', 'dead letter', groups);
+        else if (taken[0]?.to === replaySubject(queue))
+          logGroups(session, dryRun ? 'would receive' : 'will receive', 'dead letter', groups);
       };
       onDone([]);
       if (dryRun) for await (const step of steps) onDone([step]);
@@ -217,17 +219,19 @@ export class DeadLetterQueue {
           queue,
           by,
           digests: new Map(selected.map(({ sequence, digest }) => [sequence, digest])),
+          after: index.lastSequence,
           onDone,
+          finishBeforeClose: (change) => session.finishBeforeClose(change),
           publish: (...message) => connection.publish(...message),
           fits: ({ subject, data, headerText = '' }) =>
             data.length <= (connection.driver.maxDataBytes(subject, headerText.length) ?? Infinity),
           shouldStop: () => deadline.isOver || signal?.aborted === true,
         }).catch((cause: unknown) => {
-          logDropped();
+          logTaken();
           throw toStoppedError(selected, taken, cause);
         });
       }
-      logDropped();
+      logTaken();
       const remaining = selected.filter(({ sequence }) => index.get(sequence) !== undefined).length - taken.length;
       if (index.isFull) warnings.push(`only the oldest ${limits.indexedEntries} open dead letters were considered`);
       return { done: taken.length, remaining: Math.max(0, remaining), steps: taken, warnings };
@@ -260,7 +264,7 @@ export class DeadLetterQueue {
 }
 
 interface Replay {
-  readonly service: string | undefined;
+  readonly group: string;
   readonly atMs: number;
   readonly hasFailedAgain: boolean;
 }

@@ -103,13 +103,21 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     const all = byQueue.flatMap(({ replays }) => replays).sort((one, other) => one.atMs - other.atMs);
     const last = new Set(all.slice(-query.last));
     let [failedAgain, pending] = [0, 0];
+    const waiting = new Set<string>();
     for (const { replays, countUnacked } of byQueue) {
-      const own = replays.filter((replay) => last.has(replay));
-      const failed = own.filter(({ hasFailedAgain }) => hasFailedAgain).length;
-      failedAgain += failed;
-      pending += Math.min(countUnacked(new Set(own.map(({ service }) => service))), own.length - failed);
+      const counts = new Map<string, number>();
+      for (const { group, hasFailedAgain } of replays.filter((replay) => last.has(replay))) {
+        if (hasFailedAgain) failedAgain += 1;
+        else counts.set(group, (counts.get(group) ?? 0) + 1);
+      }
+      for (const [group, count] of counts) {
+        const unacked = Math.min(countUnacked(group), count);
+        pending += unacked;
+        if (unacked > 0) waiting.add(group);
+      }
     }
-    return { handled: last.size - failedAgain - pending, failedAgain, pending };
+    const handled = last.size - failedAgain - pending;
+    return { handled, failedAgain, pending, ...(pending > 0 && { pendingGroups: [...waiting].sort() }) };
   }
 
   async drop(request: Api.DeadLetterActionRequest): Promise<Api.DeadLetterActionResult> {

@@ -65,11 +65,15 @@ export interface StepSetup {
   readonly by: string;
   /** The digest of each entry, by its sequence. */
   readonly digests: ReadonlyMap<number, string>;
+  /** The last sequence of the queue before the first step. */
+  readonly after: number | undefined;
   readonly publish: (subject: string, data: Buffer, headerText?: string) => Promise<void>;
   /** Whether the server would accept a message of this size. */
   readonly fits: (send: NonNullable<Step['send']>) => boolean;
   /** Called with the steps of each batch that were marked as done. */
   readonly onDone: (steps: readonly Step[]) => void;
+  /** Keeps the connection open until a batch has its markers. */
+  readonly finishBeforeClose: (change: () => Promise<void>) => Promise<void>;
   readonly shouldStop: () => boolean;
 }
 
@@ -81,10 +85,12 @@ export interface StepSetup {
 export async function takeSteps(steps: Iterable<Step> | AsyncIterable<Step>, setup: StepSetup): Promise<void> {
   let isFirst = true;
   for await (const batch of toBatches(steps, setup.fits)) {
-    // If the queue rejects markers, as a full stream does, each attempt repeats one event instead of a whole batch.
-    if (isFirst) await takeBatch(batch.splice(0, 1), setup);
-    isFirst = false;
-    await takeBatch(batch, setup);
+    await setup.finishBeforeClose(async () => {
+      // If the queue rejects markers, as a full stream does, each attempt repeats one event instead of a whole batch.
+      if (isFirst) await takeBatch(batch.splice(0, 1), setup);
+      isFirst = false;
+      await takeBatch(batch, setup);
+    });
     if (setup.shouldStop()) return;
   }
 }
@@ -117,11 +123,14 @@ async function* toBatches(
   if (batch.length > 0) yield batch;
 }
 
-async function takeBatch(batch: readonly Step[], { queue, by, digests, publish, onDone }: StepSetup): Promise<void> {
+async function takeBatch(
+  batch: readonly Step[],
+  { queue, by, digests, after, publish, onDone }: StepSetup,
+): Promise<void> {
   const outcomes = await Promise.allSettled(
     batch.map(async ({ sequence, action, send, isEdited = false }) => {
       if (send !== undefined) await publish(send.subject, send.data, send.headerText);
-      const to = { ...(send !== undefined && { to: send.subject }), ...(isEdited && { isEdited }) };
+      const to = { ...(send !== undefined && { to: send.subject, after }), ...(isEdited && { isEdited }) };
       const digest = digests.get(sequence);
       const at = new Date().toISOString();
       await publish(queue, encodeDoneMarker({ version: 1, kind: 'done', sequence, digest, action, ...to, at, by }));

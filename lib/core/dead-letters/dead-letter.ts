@@ -272,6 +272,8 @@ export interface DoneMarker {
   readonly action: DoneAction;
   /** The subject that the event was replayed to. */
   readonly to?: string;
+  /** The last sequence of the queue before the replay. Absent in markers of earlier releases. */
+  readonly after?: number | undefined;
   /** True if its payload was changed before it was sent. */
   readonly isEdited?: boolean;
   /** When, ISO 8601. */

@@ -60,11 +60,18 @@ export function shortenMessage(message: string, maxLength: number): string {
 }
 
 /** `18 handled, 2 failed again` */
-export function formatOutcome(outcome: Readonly<Record<'handled' | 'failedAgain' | 'pending', number>>): string {
+export function formatOutcome(
+  outcome: Readonly<Record<'handled' | 'failedAgain' | 'pending', number>> & {
+    readonly pendingGroups?: readonly string[] | undefined;
+  },
+): string {
   const counts = { handled: outcome.handled, 'failed again': outcome.failedAgain, 'not handled yet': outcome.pending };
-  return Object.entries(counts)
+  const text = Object.entries(counts)
     .flatMap(([label, count]) => (count > 0 ? `${formatNumber(count)} ${label}` : []))
     .join(', ');
+  const groups = outcome.pendingGroups?.map((group) => `"${group}"`) ?? [];
+  if (groups.length === 0) return text;
+  return `${text} (waiting for ${groups.length === 1 ? 'group' : 'groups'} ${groups.join(', ')})`;
 }
 
 /** Names a subscription's group, after its service if that differs: `orders/receipts`. `--service` accepts this form. */

@@ -31,14 +31,20 @@ describe('docs/operations/admin.md', () => {
         if (!isFixed) throw new NonRetriableException('timeout');
         handled.push(id);
       }
+
+      @StanEventPattern('order:renewed', { deadLetter: { subject: 'renewals:dead' } })
+      renew(id: number) {
+        this.charge(id);
+      }
     }
     @Module({ imports: [StanModule.forRoot({ service: 'orders' })], controllers: [Orders] })
     class AppModule {}
 
     const harness = await StanTestHarness.start({ module: AppModule, broker: 'jetstream' });
     cleanUpAfterTest(() => harness.close());
-    for (let id = 0; id < count; id += 1) await harness.emit('order:placed', id);
-    await eventually(() => harness.facts('acked', 'order:placed').length === count);
+    const subjects = ['order:placed', 'order:renewed'];
+    for (let id = 0; id < count; id += 1) await harness.emit(subjects[id % 2]!, id);
+    await eventually(() => subjects.flatMap((subject) => harness.facts('acked', subject)).length === count);
     isFixed = true;
     return { url: harness.broker.url, handled };
   }
@@ -56,7 +62,7 @@ describe('docs/operations/admin.md', () => {
     await eventually(() => new Set(handled).size === count);
   });
 
-  it('has a loop that replays every page of a list', async () => {
+  it('has a loop that replays every page of a list, in each queue', async () => {
     const { url, handled } = await startWithDeadLetters();
     const admin = new StanAdmin({ servers: url, driver: jetstream() });
     cleanUpAfterTest(() => admin.close());

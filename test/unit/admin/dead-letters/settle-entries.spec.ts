@@ -14,6 +14,8 @@ async function replay(subjects: string[], { refused = '', tooLarge = '', stopAft
   }));
   const error = await takeSteps(steps, {
     digests: new Map(),
+    after: undefined,
+    finishBeforeClose: (change) => change(),
     queue: 'dead',
     by: 'a@b',
     publish: async (subject, data) => {
