@@ -163,12 +163,14 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * The server flushes a channel's subscriptions before it confirms a new one, but not for a resumed durable
-   * [STAN-DUR-5]. The embedded broker always does, and tests on it must not see an extra subscription.
+   * Makes the server write a resumed durable to disk. It flushes a channel's subscriptions only when a new subscription
+   * is created [STAN-DUR-5], so this opens a temporary one. That is skipped on the embedded broker, which always
+   * flushes, because users' tests would see the extra subscription.
    */
   private flush(attachment: Attachment): Promise<void> {
     const { session } = attachment;
-    // A flush after a restart proves nothing. An unnoticed restart makes an earlier flush in the queue time out.
+    // A flush counts only if it reaches the server process that confirmed the durable. After a long wait in the queue,
+    // an earlier flush may have timed out because the server was restarting.
     const deadlineMs = session.clock.nowMs() + this.options.connectTimeoutMs / 2;
     return this.scheduleFlush(async () => {
       if (!attachment.isLive()) return;

@@ -84,18 +84,26 @@ function getStartWithoutDurable({ request, change, outdated, subscribedAtMs }: R
  * before all that were stored since. The new events reuse sequences that were already handled.
  */
 async function findStartAfterLoss(replacement: Replacement): Promise<number> {
-  const { stream, outdated, position, subscribedAtMs } = replacement;
+  const { stream, outdated } = replacement;
   // A surviving consumer counts the events stored since as pending.
   const lastSurvivor = (outdated?.stream ?? stream).state.last_seq - (outdated?.consumer.num_pending ?? 0);
   const next = Math.min(await findHandledTo(replacement), lastSurvivor) + 1;
-  const lastSentAtMs = Date.parse(outdated?.consumer.delivered.last_active ?? '');
-  const beforeLossMs = position.streamName === undefined ? lastSentAtMs : (position.lastStoredAtMs ?? subscribedAtMs);
-  // Past the end, nats-server 2.10 reports nothing as pending. A consumer without an ack needs all events since its creation.
-  const unackedSinceMs =
-    outdated !== undefined && getMinAckFloor(outdated.consumer) === 0 ? Date.parse(outdated.consumer.created) : NaN;
-  const sinceMs = Number.isNaN(beforeLossMs) ? unackedSinceMs : beforeLossMs - clockSkewMs;
-  if (Number.isNaN(sinceMs)) return next;
+  const sinceMs = getTimeBeforeLossMs(replacement);
+  if (sinceMs === undefined) return next;
   return Math.min(next, await search(replacement, ({ storedAtMs }) => storedAtMs >= sinceMs));
+}
+
+/**
+ * A time that precedes every event stored after the loss; `undefined` if none is known. The pending count is not enough
+ * to find those events, since a consumer past the end may report nothing as pending.
+ */
+function getTimeBeforeLossMs({ outdated, position, subscribedAtMs }: Replacement): number | undefined {
+  if (position.streamName !== undefined) return (position.lastStoredAtMs ?? subscribedAtMs) - clockSkewMs;
+  if (outdated === undefined) return undefined;
+  const { consumer } = outdated;
+  if (consumer.delivered.last_active !== undefined) return Date.parse(consumer.delivered.last_active) - clockSkewMs;
+  // A consumer without an ack needs all events since its creation.
+  return getMinAckFloor(consumer) === 0 ? Date.parse(consumer.created) : undefined;
 }
 
 /** The lower of this subscription's position and the outdated consumer's. At least one of them exists. */
