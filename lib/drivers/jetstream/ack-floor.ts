@@ -14,13 +14,22 @@ export function getMinAckFloor(consumer: Pick<ConsumerInfo, 'ack_floor'> | undef
   return consumer?.ack_floor?.stream_seq ?? 0;
 }
 
+/** Whether a consumer is known to have no ack floor of its own yet. False does not prove an ack. */
+export function awaitsFirstAck(consumer: ConsumerInfo): boolean {
+  return getMinAckFloor(consumer) < (consumer.config.opt_start_seq ?? 1);
+}
+
 /** The sequence after which a consumer needs its next event; `undefined` if only a search of the stream can show it. */
 export function getAckFloor(consumer: ConsumerInfo): number | undefined {
   const { delivered, config } = consumer;
   const reported = getMinAckFloor(consumer);
   if (reported > 0) return reported;
   if (consumer.num_ack_pending === 0) return delivered.stream_seq;
-  if (config.opt_start_seq !== undefined) return config.opt_start_seq - 1;
+  if (config.opt_start_seq !== undefined) {
+    const beforeStart = config.opt_start_seq - 1;
+    // nats-server 2.10 starts a consumer earlier if its start is beyond the end, as it is after an empty disk.
+    return beforeStart + consumer.num_ack_pending <= delivered.stream_seq ? beforeStart : undefined;
+  }
   return ['new', 'last', 'by_start_time'].includes(config.deliver_policy) ? undefined : 0;
 }
 

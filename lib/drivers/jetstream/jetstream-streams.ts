@@ -415,3 +415,8 @@ export class JetStreamStreams {
 export function toStreamName(subject: string): string {
   return escapeName(subject);
 }
+
+/** Whether a migration is still copying a STAN channel into the stream, which may then lag behind that channel. */
+export function isBeingCopied({ metadata }: Pick<StreamConfig, 'metadata'>): boolean {
+  return metadata?.[stageKey] === 'copying' || metadata?.[stageKey] === 'closing';
+}

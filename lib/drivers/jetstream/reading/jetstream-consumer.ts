@@ -12,7 +12,7 @@ import {
   configurationError,
 } from '../jetstream-api.js';
 import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
-import { stageKey } from '../jetstream-streams.js';
+import { isBeingCopied, stageKey } from '../jetstream-streams.js';
 import { startInCopy } from './copied-times.js';
 import type { AbsoluteStart } from './copied-times.js';
 import { assertExternalConsumer } from './external-consumer.js';
@@ -143,8 +143,7 @@ function assertNoSubjectTransform(
  * handle every old event again.
  */
 function assertMigrated({ stream, clientId }: ConsumerTarget, request: DriverSubscriptionRequest): void {
-  const stage = stream.metadata?.[stageKey];
-  if (stage !== 'copying' && stage !== 'closing') return;
+  if (!isBeingCopied(stream)) return;
   const { queueGroup, durableName = '' } = request;
   const command = formatShellCommand(
     'nestjs-stan migrate service',

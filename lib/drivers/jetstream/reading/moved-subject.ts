@@ -1,4 +1,4 @@
-import { getMinAckFloor } from '../ack-floor.js';
+import { findAckFloor } from '../ack-floor.js';
 import { firstWhere, getLastEvent, getNextEvent } from '../find-event.js';
 import type { FoundEvent } from '../find-event.js';
 import { sourceHeader } from './copied-times.js';
@@ -73,11 +73,12 @@ export async function finishMovedSubject(
 /** Whether a consumer still has events from before the move. Rejects with a `JetStreamApiError`. */
 export async function hasEarlierEvents(
   { api, subject }: MovedSubjectReader,
-  { config }: StreamInfo,
+  stream: StreamInfo,
   consumer: ConsumerInfo,
   { fromMs }: MovedSubject,
 ): Promise<boolean> {
-  const next = await getNextEvent(api, config.name, subject, getMinAckFloor(consumer) + 1);
+  const ackFloor = await findAckFloor(api, stream, subject, consumer);
+  const next = await getNextEvent(api, stream.config.name, subject, ackFloor + 1);
   return next !== undefined && next.storedAtMs < fromMs;
 }
 

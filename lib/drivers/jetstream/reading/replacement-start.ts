@@ -1,7 +1,7 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StartAt } from '../../../core/options/subscription.js';
 import { nsPerMs } from '../../../core/util/clock.js';
-import { findAckFloor, getMinAckFloor } from '../ack-floor.js';
+import { awaitsFirstAck, findAckFloor } from '../ack-floor.js';
 import { hasForeignSources } from '../delayed/schedule.js';
 import { firstWhere, getNextEvent } from '../find-event.js';
 import type { FoundEvent } from '../find-event.js';
@@ -60,14 +60,18 @@ export function describeReason({ stream, change, outdated }: Replacement): strin
 }
 
 /** The server's list of pending redeliveries was deleted with the old consumer. */
-export function describeAdvice({ stream, change, outdated, position, isDrained }: Replacement): string {
+export function describeAdvice(replacement: Replacement): string {
+  const { stream, change, outdated, position, isDrained } = replacement;
   if (isDrained) return 'the subscription continues there';
   const { sequence } = position.handledTo;
   const isSequenceValid = change === undefined && outdated === undefined && sequence > 0;
   const events = isSequenceValid ? `events up to ${sequence}` : 'events';
   const advice = `its consumer was recreated; publish ${events} again if they had failed or were deferred`;
-  if (stream.config.retention !== 'interest') return advice;
-  return `${advice}, as well as those published in the meantime, which the stream has not kept`;
+  const { retention } = stream.config;
+  if (retention === 'interest')
+    return `${advice}, as well as those published in the meantime, which the stream has not kept`;
+  if (retention === 'workqueue' || getTimeBeforeLossMs(replacement) !== undefined) return advice;
+  return `${advice}; events published since the server's restart, up to ${stream.state.last_seq}, may have been skipped`;
 }
 
 /** Without a durable name, the subscription tracks its own position. */
@@ -103,7 +107,7 @@ function getTimeBeforeLossMs({ outdated, position, subscribedAtMs }: Replacement
   const { consumer } = outdated;
   if (consumer.delivered.last_active !== undefined) return Date.parse(consumer.delivered.last_active) - clockSkewMs;
   // A consumer without an ack needs all events since its creation.
-  return getMinAckFloor(consumer) === 0 ? Date.parse(consumer.created) : undefined;
+  return awaitsFirstAck(consumer) ? Date.parse(consumer.created) : undefined;
 }
 
 /** The lower of this subscription's position and the outdated consumer's. At least one of them exists. */

@@ -1,6 +1,6 @@
 import { hasLeader, holds } from '../jetstream-api.js';
 import type { ConsumerInfo, StreamInfo } from '../jetstream-api.js';
-import { stageKey } from '../jetstream-streams.js';
+import { isBeingCopied, stageKey } from '../jetstream-streams.js';
 import { consumerMetadata } from './service-consumer.js';
 
 /** A consumer that would skip stored events, and its stream at that time. */
@@ -35,9 +35,11 @@ export function findSkipEvidence(
   const end = stream.state.last_seq;
   const isOfService =
     config.metadata?.[consumerMetadata.client] !== undefined && config.metadata[stageKey] === undefined;
+  const isFullyMigrated = config.metadata?.[stageKey] === 'ready' && !isBeingCopied(stream.config);
 
   // An operator, or a migration whose copy lags, may start a consumer beyond the end. A service never does.
-  const awaitsItsStart = !isOfService && lostSequence === undefined && position < (config.opt_start_seq ?? 0);
+  const mayStartBeyondEnd = !isOfService && !isFullyMigrated;
+  const awaitsItsStart = mayStartBeyondEnd && lostSequence === undefined && position < (config.opt_start_seq ?? 0);
   if (position > end && !awaitsItsStart) return `the consumer was at ${position}, but the stream ended at ${end}`;
 
   if (lostSequence !== undefined && lostSequence <= position)

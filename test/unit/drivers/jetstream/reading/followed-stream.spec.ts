@@ -142,6 +142,45 @@ it('a new process gets the events stored after a truncation if the durable has n
   expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 46 });
 });
 
+describe('a durable whose start sequence is beyond the end after an empty disk', () => {
+  async function start(consumerStage?: string, streamStage?: string, ackFloor = 99) {
+    const metadata = { 'nestjs-stan.client': 'mail-0', 'nestjs-stan.stage': consumerStage };
+    const consumer = toConsumer(99, { ack_floor: { stream_seq: ackFloor } }, { opt_start_seq: 100, metadata });
+    const subscription = await follow(consumer, { isBound: false });
+    Object.assign(subscription.server.stream.config, { metadata: { 'nestjs-stan.stage': streamStage } });
+    return subscription;
+  }
+
+  it.each([
+    ['its ack floor is just before its start', undefined, undefined, 99],
+    ['it was migrated to a stream that is open', 'ready', 'open', 0],
+    ['its migration is finished', 'ready', 'finished', 99],
+  ])('is replaced at the first new event if %s', async (_, consumerStage, streamStage, ackFloor) => {
+    const { followed, find } = await start(consumerStage, streamStage, ackFloor);
+    expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 1 });
+  });
+
+  it.each([
+    ['ready', 'copying'],
+    ['ready', 'closing'],
+    ['back', 'open'],
+  ])('is kept in the stage "%s" if its stream is %s', async (consumerStage, streamStage) => {
+    const { server, find } = await start(consumerStage, streamStage);
+    await find();
+    expect(server.deletions).toBe(0);
+  });
+});
+
+it.each([
+  ['a new process', true],
+  ['a running service', false],
+])('after a truncation, %s warns that events may have been skipped: %s', async (_, isNew) => {
+  const { server, followed, find } = await follow(toConsumer(50), { isBound: !isNew });
+  server.stream = toStream(45);
+  const { warning } = await followed.findStart(await find());
+  expect(warning?.advice.includes('up to 45, may have been skipped')).toBe(isNew);
+});
+
 it('the replacement starts at the ack floor of an outdated durable that a peer has deleted first', async () => {
   const { server, followed, find } = await follow();
   server.stream = toStream(45);
@@ -166,6 +205,7 @@ describe('the replacement of a durable without an ack', () => {
       [{ deliver_policy: 'new' }, 41],
       [{ deliver_policy: 'last' }, 40],
       [{ deliver_policy: 'by_start_sequence', opt_start_seq: 20 }, 20],
+      [{ deliver_policy: 'by_start_sequence', opt_start_seq: 90 }, 41],
       [{ deliver_policy: 'by_start_time', opt_start_time: at(30) }, 30],
     ])('starts at the first delivered event with %o', async (config, sequence) => {
       const consumer = toConsumer(50, { ...noAck, num_ack_pending: 2, created: at(41) }, config);
