@@ -120,7 +120,6 @@ export class Schedules implements Api.StanAdminSchedules {
 
   private async readOldestUnacked(pending: SubscriptionDetails): Promise<StoredMessage | undefined> {
     const { subject, handledUpTo = 0, lastSent, startedAt = { sequence: lastSent } } = pending;
-    // The ack floor is 0 until the first event is acked, wherever the consumer has started.
     const start = handledUpTo > 0 ? { sequence: handledUpTo + 1 } : startedAt;
     const startAt = 'sequence' in start ? start : { time: new Date(start.timeMs) };
     const { driver } = await this.context.session.connect();

@@ -1,17 +1,18 @@
 import { maxDeadLetterRequests, withRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
 import type { Driver } from '../../core/driver/driver.js';
+import type { EventIdentity } from '../../core/driver/same-channel.js';
 import { AdminError } from '../../core/errors/admin.js';
 import type { RunningEvent } from '../../core/instances/instance-query.js';
 import { parsePauses } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import { subjectProblem } from '../../core/options/subscription.js';
-import { getServiceName, isAcked } from '../../core/reports/channel-info.js';
+import { getServiceName, isAcked, isBeforeStart } from '../../core/reports/channel-info.js';
 import type { ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { ActionResult } from '../api/common.js';
 import type { DeadLetterAddRequest } from '../api/dead-letters.js';
-import { toMissingControlError } from '../pauses/control-channel.js';
+import { isFollowed, toMissingControlError } from '../pauses/control-channel.js';
 import { storePauses } from '../pauses/store-pauses.js';
 import { listGroupNames } from '../shared/service-directory.js';
 import type { Target } from '../shared/service-directory.js';
@@ -70,7 +71,17 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
     const { timestampNs } = await readEvent(driver, event.subject, event.sequence);
     return { service: event.service, subject: event.subject, sequence: event.sequence, timestampNs };
   });
-  const paused = await readControl(driver, channels, control, name);
+  for (const event of events) {
+    const isKnown = reported.some((report) => (report.replay ?? report).sequence === event.sequence);
+    if (isKnown || subscriptions === undefined || subscriptions.some((one) => mayNeed(one, event))) continue;
+    throw new AdminError(
+      'STAN_REJECTED',
+      `"${name}" started after ${subject} #${event.sequence}, and will not receive it; nothing was changed`,
+    );
+  }
+  const hasInstance = reports.instances.some((instance) => instance.control === control);
+  const paused = await readControl(driver, channels, control, hasInstance);
+  if (paused === undefined) throw toMissingControlError(name, control);
   const unable = reported.find(({ canDeadLetter }) => !canDeadLetter);
   if (unable !== undefined)
     throw new AdminError(
@@ -95,6 +106,13 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
   return { done: sequences.length, remaining: 0, warnings: [...warnings, ...remarks] };
 }
 
+/** The start decides only while the ack floor is unknown, since a server restart can move it past unacked events. */
+function mayNeed(subscription: SubscriptionDetails, event: EventIdentity): boolean {
+  const { handledUpTo, lastSent, unacked } = subscription;
+  if (isAcked(subscription, event.sequence)) return false;
+  return handledUpTo !== 0 || event.sequence > lastSent - unacked || !isBeforeStart(subscription, event);
+}
+
 function describeOthers({ others }: Target): string[] {
   return others.length === 0
     ? []
@@ -116,16 +134,21 @@ async function findSubscriptions(
   );
 }
 
-/** A service that follows a control channel has published to it at its first start. */
+/**
+ * The stored pauses; `undefined` if no service uses the control channel. A service publishes to it at its start, but that
+ * message may have expired, or the server may have restarted without it.
+ */
 async function readControl(
   driver: Driver,
   channels: ChannelSource | undefined,
   control: string,
-  service: string,
-): Promise<readonly StanPause[]> {
-  const isMissing = channels !== undefined && (await channels.channel(control, ignoreUnavailable)) === undefined;
-  const last = isMissing ? undefined : await readLast(driver, control);
-  if (last === undefined) throw toMissingControlError(service, control);
+  hasInstance: boolean,
+): Promise<readonly StanPause[] | undefined> {
+  const channel = await channels?.channel(control, ignoreUnavailable);
+  if (channels !== undefined && channel === undefined) return undefined;
+  if (channel?.events === 0 && isFollowed(channel)) return [];
+  const last = await readLast(driver, control);
+  if (last === undefined) return hasInstance ? [] : undefined;
   const paused = parsePauses(last.data);
   if (paused !== undefined) return paused;
   throw new AdminError(

@@ -7,6 +7,7 @@ import { ReadError } from '../../drivers/shared/read-events.js';
 import type { StoredDeadLetter } from '../api/dead-letters.js';
 import { readLast, scanMessages } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
+import { getChannelVersion } from '../shared/channel-version.js';
 import { toEntry } from './dead-letter-entry.js';
 import { EntryTable } from './entry-table.js';
 import type { IndexEntry } from './entry-table.js';
@@ -25,9 +26,9 @@ export class DeadLetterIndex {
   /** The arguments of the latest call to `refresh()`. */
   private latest: { readonly driver: Driver; readonly channel: ChannelCounters | undefined } | undefined;
   private lastRead: EventIdentity | undefined;
-  /** The channel's counters at the last complete refresh. While they are unchanged, a refresh reads nothing. */
-  private counters: string | undefined;
-  /** The next refresh reads the channel even if its counters are unchanged. */
+  /** The channel's version at the last complete refresh. While it is unchanged, a refresh reads nothing. */
+  private version: string | undefined;
+  /** The next refresh reads the channel even if its version is unchanged. */
   private isStale = false;
 
   /** @param isWanted - the sequences that the index must have; it may leave out the others */
@@ -82,17 +83,19 @@ export class DeadLetterIndex {
   /** Loads entries, which must be in sequence order. Those that the server has deleted meanwhile are left out. */
   async *load(driver: Driver, entries: readonly IndexEntry[]): AsyncGenerator<StoredDeadLetter> {
     for await (const [entry, message] of readEntries(driver, this.subject, entries)) {
-      if (message === undefined) this.table.remove(entry);
-      else yield toEntry(message, entry.done);
+      if (message === undefined) {
+        this.table.remove(entry);
+        // The version does not show that STAN has deleted an inactive channel, and refilled it to the same counters.
+        this.invalidate();
+      } else yield toEntry(message, entry.done);
     }
   }
 
   private async catchUp(driver: Driver, channel: ChannelCounters | undefined): Promise<void> {
-    const counters =
-      channel === undefined ? undefined : `${channel.firstSequence}/${channel.lastSequence}/${channel.bytes}`;
-    if (counters !== undefined && counters === this.counters && !this.isStale) return;
+    const version = channel === undefined ? undefined : getChannelVersion(driver, channel);
+    if (version !== undefined && version === this.version && !this.isStale) return;
     this.isStale = false;
-    this.counters = undefined;
+    this.version = undefined;
     this.table.removeBefore(channel?.firstSequence ?? 0);
     const last = channel?.events === 0 ? undefined : await readLast(driver, this.subject);
     if (last !== undefined) {
@@ -103,7 +106,7 @@ export class DeadLetterIndex {
     } else {
       this.clear();
     }
-    this.counters = counters;
+    this.version = version;
   }
 
   private async readNew(driver: Driver, last: EventIdentity): Promise<void> {
@@ -165,7 +168,10 @@ export class DeadLetterIndex {
   }
 }
 
-type ChannelCounters = Pick<ChannelInfo, 'events' | 'bytes' | 'firstSequence' | 'lastSequence' | 'isShared'>;
+type ChannelCounters = Pick<
+  ChannelInfo,
+  'events' | 'bytes' | 'firstSequence' | 'lastSequence' | 'lastStoredAt' | 'isShared'
+>;
 
 /** The indexes of all queues that were read. */
 export class DeadLetterIndexes {

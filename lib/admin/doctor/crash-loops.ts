@@ -84,7 +84,6 @@ export class CrashLoopMonitor {
     { subject, stream = '' }: ChannelInfo,
     { handledUpTo = 0, lastSent, startedAt }: SubscriptionDetails,
   ): Promise<Candidate['event'] | undefined> {
-    // The ack floor is 0 until the first event is acked, wherever the consumer has started.
     const start = handledUpTo > 0 ? { sequence: handledUpTo + 1 } : startedAt;
     const api = await this.session.jetStreamApi();
     if (start === undefined || api === undefined) return undefined;

@@ -12,7 +12,6 @@ import { AdminError } from '../../core/errors/admin.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import { getServiceName, isAcked, ownSubscriptions } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
-import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '../api/events.js';
 import { toCause } from '../dead-letters/dead-letter-entry.js';
@@ -247,11 +246,4 @@ function isFrom(deadLetter: DeadLetter, one: SubscriptionDetails): boolean {
   if (deadLetter.service !== getServiceName(one)) return false;
   const { subscription } = deadLetter;
   return subscription === undefined || (isFromSubscription(deadLetter, one) && subscription.pattern === one.pattern);
-}
-
-function isBeforeStart({ startedAt }: SubscriptionDetails, { sequence, timestampNs }: StoredMessage): boolean {
-  if (startedAt === undefined) return false;
-  if ('sequence' in startedAt) return sequence < startedAt.sequence;
-  // A double rounds nanoseconds, so an event that was stored exactly at the start may look up to a microsecond older.
-  return timestampNs + 1_000 < startedAt.timeMs * nsPerMs;
 }

@@ -8,6 +8,7 @@ import { isDoneWithin } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { ChannelList } from './channel-list.js';
 import { readChannel, readConcurrency, readLast } from './channel-reader.js';
+import { getChannelVersion } from './channel-version.js';
 import type { Instances } from './instances.js';
 import { isControlSubject } from './internal-subscriptions.js';
 import { ignoreUnavailable } from './session.js';
@@ -18,7 +19,7 @@ import { ServiceDirectory } from './service-directory.js';
 /** Reads the services' records of their subscriptions. Whatever it cannot read in time is left to the broker's names. */
 export class DirectoryReader {
   /** By control channel. A record is read again when its channel has changed. */
-  private readonly cache = new Map<string, { readonly state: string; readonly record: StoredRecord }>();
+  private readonly cache = new Map<string, { readonly version: string; readonly record: StoredRecord }>();
 
   constructor(
     private readonly session: Session,
@@ -85,20 +86,18 @@ export class DirectoryReader {
 
   /** Newest first. */
   private async readRecords(controls: readonly ControlState[]): Promise<Map<string, readonly RecordedSubscription[]>> {
-    const toState = ({ events, lastSequence, bytes }: ControlState): string => [events, lastSequence, bytes].join();
     const filled = controls.filter(({ events }) => events !== 0);
-    const outdated = filled.filter(
-      (one) => one.events === undefined || this.cache.get(one.subject)?.state !== toState(one),
-    );
-    const reading = inParallel(outdated, readConcurrency, async (channel) => {
+    const reading = inParallel(filled, readConcurrency, async (channel) => {
       try {
-        const record = await readRecord((await this.session.connect()).driver, channel);
-        this.cache.set(channel.subject, { state: toState(channel), record });
+        const { driver } = await this.session.connect();
+        const version = getChannelVersion(driver, channel);
+        if (channel.events !== undefined && this.cache.get(channel.subject)?.version === version) return;
+        this.cache.set(channel.subject, { version, record: await readRecord(driver, channel) });
       } catch {
         // The user may lack the permission to read the channels of other services.
       }
     });
-    if (outdated.length > 0) await isDoneWithin(maxReadMs, reading);
+    if (filled.length > 0) await isDoneWithin(maxReadMs, reading);
     const found = filled.flatMap(({ subject }) => {
       const { record } = this.cache.get(subject) ?? {};
       return record === undefined ? [] : { subject, ...record };

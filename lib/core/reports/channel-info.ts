@@ -1,3 +1,5 @@
+import { nsPerMs } from '../util/clock.js';
+
 /** Queries a broker's channels and subscriptions. A query changes nothing and creates no channel. */
 export interface ChannelSource {
   /**
@@ -40,6 +42,8 @@ export interface ChannelInfo {
   readonly bytes: number;
   readonly firstSequence: number;
   readonly lastSequence: number;
+  /** When the stream stored its last event. JetStream only. */
+  readonly lastStoredAt?: string;
   /** Includes wildcard subscriptions. */
   readonly subscriptions: readonly SubscriptionDetails[];
   /** JetStream only; STAN reports its limits with the store. 0 means no limit. */
@@ -98,7 +102,7 @@ export interface SubscriptionDetails extends SubscriptionLag {
   readonly lastSent: number;
   /** True if the position outlives the subscribers. */
   readonly isDurable: boolean;
-  /** The ack floor; JetStream only. */
+  /** The ack floor, or 0 if it is unknown because the first event is unacked; see `startedAt`. JetStream only. */
   readonly handledUpTo?: number;
   /** The server sends nothing more until something is acked. */
   readonly isStalled: boolean;
@@ -183,6 +187,17 @@ export async function findListedChannel(
 /** Whether a subscription is known to have acked a sequence. STAN only shows that if it has nothing unacked. */
 export function isAcked({ lastSent, unacked, handledUpTo = 0 }: SubscriptionDetails, sequence: number): boolean {
   return sequence <= lastSent && (unacked === 0 || sequence <= handledUpTo);
+}
+
+/** Whether an event precedes the start of a subscription; false if that start is unknown. */
+export function isBeforeStart(
+  { startedAt }: SubscriptionDetails,
+  { sequence, timestampNs }: { readonly sequence: number; readonly timestampNs: number },
+): boolean {
+  if (startedAt === undefined) return false;
+  if ('sequence' in startedAt) return sequence < startedAt.sequence;
+  // A double rounds nanoseconds, so an event that was stored exactly at the start may look up to a microsecond older.
+  return timestampNs + 1_000 < startedAt.timeMs * nsPerMs;
 }
 
 /** This ack wait marks the temporary subscriptions of the STAN driver, which reports leave out. */

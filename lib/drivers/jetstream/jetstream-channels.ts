@@ -7,7 +7,7 @@ import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../../core
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
-import { getLastAckTime, getLastDelivered, getMinAckFloor } from './ack-floor.js';
+import { getAckFloor, getLastAckTime, getLastDelivered } from './ack-floor.js';
 import { estimateUnsentSinceMs, getDroppedBeforeMs } from './retention-limits.js';
 import { isScheduleStream } from './delayed/schedule.js';
 import { getServerTimeMs, holds, isMissing, JetStreamApiError, unlessMissing } from './jetstream-api.js';
@@ -258,6 +258,7 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
     bytes: state.bytes,
     firstSequence: state.first_seq,
     lastSequence: state.last_seq,
+    ...(state.last_ts !== undefined && { lastStoredAt: state.last_ts }),
     // In a stream with several subjects, a missing sequence may belong to another subject: lost events are unknown there.
     subscriptions: consumers.map((consumer) => {
       const read = getFilterSubjects(consumer, stream);
@@ -306,7 +307,7 @@ function toSubscription(subject: string, consumer: ConsumerInfo, dropped: number
     lost: Math.max(0, dropped - lastSent),
     lastSent,
     isDurable: durableName !== undefined,
-    handledUpTo: getMinAckFloor(consumer),
+    handledUpTo: getAckFloor(consumer) ?? 0,
     isStalled: !isOffline && maxInFlight > 0 && unacked >= maxInFlight,
     sinceAckMs: getServerTimeMs(consumer) - Date.parse(getLastAckTime(consumer) ?? consumer.created),
     acksTimedForMs: getServerTimeMs(consumer) - Date.parse(getAcksTimedSince(consumer)),

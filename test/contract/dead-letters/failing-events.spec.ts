@@ -67,6 +67,17 @@ contract(
       await eventually(async () => expect((await add('1')).err).toContain('has already acked'), patiently);
     });
 
+    it('does not make add accept an event from before the start of the durable', async ({ skip }) => {
+      skip(t.broker.driver === undefined, 'STAN does not record where a durable has started');
+      const { subject, runs, start, add } = setUp({ startAt: 'new', maxDeliveries: 1_000 });
+      await emitAll(await t.client(), subject, ['old']);
+      await emitAll((await start()).client, subject, ['bad']);
+      await eventually(() => runs.length > 0);
+      // Up to nats-server 2.12 the ack floor is still 0, and later it is just before the start.
+      expect((await add('1')).err).toMatch(/started after|has already acked/);
+      expect(await add('2')).toMatchObject({ exitCode: 0 });
+    });
+
     it('is dead-lettered without a run by an instance that starts later, even after a pause', async () => {
       const { service, subject, runs, start, add, deadLetters } = setUp({ maxInFlight: 1 });
       await (await start()).close();

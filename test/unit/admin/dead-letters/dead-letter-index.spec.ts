@@ -11,8 +11,12 @@ function createQueue(maxEntries = Infinity) {
   let messages: { sequence: number; timestampNs: number; data: Buffer }[] = [];
   let nowNs = 0;
   const stats = { delivered: 0 };
+  const listeners = new Set<(event: object) => void>();
   const driver = {
-    on: () => () => undefined,
+    on: (listener) => {
+      listeners.add(listener);
+      return () => listeners.delete(listener);
+    },
     subscribe: async ({ startAt }, onMessage) => {
       const from = startAt === 'lastReceived' ? messages.at(-1)!.sequence : (startAt.sequence ?? 0);
       const sent = messages.filter(({ sequence }) => sequence >= from);
@@ -26,14 +30,16 @@ function createQueue(maxEntries = Infinity) {
     index,
     driver,
     stats,
+    emit: (type: string) => listeners.forEach((listener) => listener({ type })),
     add: (...added: Buffer[]) => {
       for (const data of added)
         messages.push({ sequence: (messages.at(-1)?.sequence ?? 0) + 1, timestampNs: (nowNs += 1e6), data });
     },
     remove: (isRemoved: (sequence: number) => boolean) =>
       (messages = messages.filter(({ sequence }) => !isRemoved(sequence))),
-    refresh: async () => {
+    refresh: async (lastStoredAt?: string) => {
       await index.refresh(driver, {
+        lastStoredAt,
         events: messages.length,
         bytes: messages.reduce((sum, { data }) => sum + data.length, 0),
         firstSequence: messages[0]?.sequence ?? 0,
@@ -108,6 +114,34 @@ describe('DeadLetterIndex', () => {
     remove(() => true);
     add(...repeat(count));
     expect(await refresh()).toEqual([1, 2, 3, 4].slice(0, count));
+  });
+
+  describe('is rebuilt when the channel is recreated with the same counters', () => {
+    async function recreate(lastStoredAt?: string) {
+      const queue = createQueue();
+      queue.add(failed(), failed(), marker(1));
+      await queue.refresh(lastStoredAt);
+      queue.remove(() => true);
+      queue.add(failed(), failed(), marker(2));
+      return queue;
+    }
+
+    it.each(['transportLost', 'sessionLost'])('after %s', async (type) => {
+      const { emit, refresh } = await recreate();
+      emit(type);
+      expect(await refresh()).toEqual([1, '2 dropped']);
+    });
+
+    it('if the time of its last event differs', async () => {
+      const { refresh } = await recreate('12:00');
+      expect(await refresh('13:00')).toEqual([1, '2 dropped']);
+    });
+
+    it('after an entry could not be loaded', async () => {
+      const { index, driver, refresh } = await recreate();
+      await index.load(driver, index.entries).next();
+      expect(await refresh()).toEqual([1, '2 dropped']);
+    });
   });
 
   it('leaves out new entries while it is full, and reads them once there is room', async () => {

@@ -151,3 +151,15 @@ describe("the time of a consumer's last ack", () => {
     expect(channel?.subscriptions).toMatchObject([{ sinceAckMs: 100, acksTimedForMs }]);
   });
 });
+
+it('reports the time of the last event, and the start of a consumer without an ack as its floor', async () => {
+  const [stream, consumer] = [streamInfo('orders'), consumerInfo('mail', 'orders')];
+  Object.assign(stream.state, { last_ts: '2030-01-01T00:00:00Z' });
+  Object.assign(consumer, { delivered: { stream_seq: 20 }, ack_floor: { stream_seq: 0 }, num_ack_pending: 1 });
+  Object.assign(consumer.config, { deliver_policy: 'by_start_sequence', opt_start_seq: 20 });
+  const api = { findStream: () => stream, listConsumers: () => [{ items: [consumer], missing: [] }] };
+  expect(await new JetStreamChannels(api as never, []).channel('orders')).toMatchObject({
+    lastStoredAt: '2030-01-01T00:00:00Z',
+    subscriptions: [{ handledUpTo: 19 }],
+  });
+});
