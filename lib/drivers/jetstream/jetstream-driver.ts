@@ -231,6 +231,7 @@ export class JetStreamDriver implements Driver {
   async subscribe(
     request: DriverSubscriptionRequest,
     onMessage: (message: DriverMessage) => void,
+    previous?: DriverSubscription,
   ): Promise<DriverSubscription> {
     const subscription = new JetStreamSubscription(request, onMessage, {
       api: this.api,
@@ -253,6 +254,7 @@ export class JetStreamDriver implements Driver {
       onClosed: (closed) => this.subscriptions.forget(closed),
       onWarning: (error) => this.reconnector.emit({ type: 'warning', error }),
     });
+    if (previous instanceof JetStreamSubscription) subscription.binding.continueFrom(previous.binding);
     const started = await this.subscriptions.begin(subscription);
     // Only services have durables, and the commands must change nothing.
     if (request.durableName !== undefined) this.later.checkOnce();

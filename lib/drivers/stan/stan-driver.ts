@@ -138,8 +138,9 @@ export class StanDriver implements Driver {
   subscribe(
     request: DriverSubscriptionRequest,
     onMessage: (message: DriverMessage) => void,
+    previous?: DriverSubscription,
   ): Promise<DriverSubscription> {
-    return this.subscriptions.add(request, onMessage).finally(() => this.reportIfConnected());
+    return this.subscriptions.add(request, onMessage, previous).finally(() => this.reportIfConnected());
   }
 
   openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer, to?: string) => void {

@@ -32,7 +32,7 @@ export class StanSubscription implements DriverSubscription {
   private attachment: Attachment | undefined;
   private closing: Promise<void> | undefined;
   private attaching: { readonly session: StanSession; readonly done: Promise<void> } | undefined;
-  /** The last session in which it was confirmed, and when that session ended. */
+  /** The last session in which it was confirmed, and when that session ended or the subscription was closed. */
   private lastSession: StanSession | undefined;
   private lostAtMs = 0;
   /** The newest event that was received. */
@@ -54,6 +54,14 @@ export class StanSubscription implements DriverSubscription {
       (plain, receive) => new StanSubscription(plain, receive, options, () => undefined),
       onMessage,
     );
+  }
+
+  /** Takes over the position of a closed subscription, so that the first attach is treated like a reconnect. */
+  continueFrom(previous: StanSubscription): void {
+    this.lastSession = previous.lastSession;
+    this.lostAtMs = previous.lostAtMs;
+    this.lastSequence = previous.lastSequence;
+    this.lastTimestampNs = previous.lastTimestampNs;
   }
 
   isClosed(): boolean {
@@ -100,6 +108,8 @@ export class StanSubscription implements DriverSubscription {
   }
 
   close(): Promise<void> {
+    const { lastSession } = this;
+    if (lastSession !== undefined) this.lostAtMs = lastSession.endedAtMs ?? lastSession.clock.nowMs();
     void this.recovery?.close();
     this.closing ??= this.detach().then((problem) => this.onClosed(this, problem));
     return this.closing;
@@ -196,6 +206,8 @@ export class StanSubscription implements DriverSubscription {
       const startAt = request.resumeAt(serverChanged);
       return startAt === 'first' ? startAt : { agoMs: this.unservedMs(session) };
     }
+    // Users' tests would see the probe as an extra subscription at the end of each pause.
+    if (session === lastSession && session.isAtEmbeddedBroker()) return request.resumeAt(false);
     const isAnother = await this.isAnotherChannel(session, serverChanged);
     if (isAnother) {
       this.lastSequence = 0;

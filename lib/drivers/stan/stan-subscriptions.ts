@@ -27,6 +27,7 @@ export class StanSubscriptions {
   async add(
     request: DriverSubscriptionRequest,
     onMessage: (message: DriverMessage) => void,
+    previous?: DriverSubscription,
   ): Promise<DriverSubscription> {
     const subscription = new StanSubscription(
       request,
@@ -38,6 +39,7 @@ export class StanSubscriptions {
       },
       (flush) => this.scheduleFlush(flush),
     );
+    if (previous instanceof StanSubscription) subscription.continueFrom(previous);
     this.open.add(subscription);
     let limitRetries = this.currentSession()?.isAtEmbeddedBroker() === true ? 0 : maxLimitRetries;
     const isFinal = (error: StanError): boolean => {

@@ -120,6 +120,10 @@ export class ConsumerBinding {
     return this.request.queueGroup !== undefined && (this.subscription.group?.hasPeers ?? this.hasDeliveredElsewhere);
   }
 
+  continueFrom(previous: ConsumerBinding): void {
+    this.followed.continueFrom(previous.followed);
+  }
+
   /** Finds or creates the consumer. Rejects with a `JetStreamApiError`. */
   async bind(): Promise<void> {
     await this.checking;

@@ -90,7 +90,9 @@ const blockedMoveMs = 15_000;
  * 3. `follow()` records both in the {@link StreamPosition}, with which the next check compares.
  */
 export class FollowedStream {
-  private readonly position: StreamPosition;
+  private position: StreamPosition;
+  /** The position before a pause. It applies only if the stream was lost meanwhile. */
+  private pausedAt: StreamPosition | undefined;
   /** When the subscription started, by the server's clock. */
   private subscribedAtMs = 0;
   private state: StreamState = 'copy';
@@ -126,6 +128,12 @@ export class FollowedStream {
   /** The creation time of the consumer whose position the next one continues. */
   get consumerCreatedAt(): string | undefined {
     return this.position.followedConsumer?.created;
+  }
+
+  /** Call it before the first `reconcile()` after a pause. */
+  continueFrom(previous: FollowedStream): void {
+    this.pausedAt = previous.position;
+    this.subscribedAtMs = previous.subscribedAtMs;
   }
 
   /** Returns false if earlier events have to be read from another stream first. */
@@ -226,7 +234,20 @@ export class FollowedStream {
     this.subscribedAtMs ||= getServerTimeMs(stream);
     if (this.outdated?.stream.config.name !== stream.config.name) this.outdated = undefined;
     if (isInterim) return { ...target, change: { kind: 'interim' } };
-    return { ...target, change: await this.position.findChange(stream, consumer, lastEvent) };
+    const change =
+      (await this.resumeAfterLoss(target)) ?? (await this.position.findChange(stream, consumer, lastEvent));
+    return { ...target, change };
+  }
+
+  /** Returns to the position before a pause if the stream was lost meanwhile, since `startAt` would skip its new events. */
+  private async resumeAfterLoss({ stream, consumer }: ReadTarget): Promise<StreamChange | undefined> {
+    const { pausedAt } = this;
+    if (pausedAt === undefined || this.position.streamName !== undefined) return undefined;
+    if (consumer !== undefined && this.request.durableName !== undefined) return undefined;
+    const change = await pausedAt.findChange(stream, consumer, pausedAt.lastEvent);
+    if (change === undefined || change.kind === 'moved') return undefined;
+    this.position = pausedAt;
+    return change;
   }
 
   private findOutdated({ stream, consumer, change }: Lookup): OutdatedConsumer | undefined {
