@@ -46,6 +46,10 @@ export class GroupRecovery {
     for (const [sequence, atMs] of this.unacked) if (atMs >= sinceMs) this.missing.add(sequence);
   }
 
+  continueFrom(previous: GroupRecovery): void {
+    for (const sequence of previous.missing) this.missing.add(sequence);
+  }
+
   clear(): void {
     this.unacked.clear();
     this.missing.clear();

@@ -62,6 +62,7 @@ export class StanSubscription implements DriverSubscription {
     this.lostAtMs = previous.lostAtMs;
     this.lastSequence = previous.lastSequence;
     this.lastTimestampNs = previous.lastTimestampNs;
+    if (previous.recovery !== undefined) this.recovery?.continueFrom(previous.recovery);
   }
 
   isClosed(): boolean {
@@ -110,6 +111,7 @@ export class StanSubscription implements DriverSubscription {
   close(): Promise<void> {
     const { lastSession } = this;
     if (lastSession !== undefined) this.lostAtMs = lastSession.endedAtMs ?? lastSession.clock.nowMs();
+    if (this.request.isGroupPaused?.() === true) this.recovery?.markMissing(this.lostAtMs - 2 * this.request.ackWaitMs);
     void this.recovery?.close();
     this.closing ??= this.detach().then((problem) => this.onClosed(this, problem));
     return this.closing;

@@ -374,6 +374,8 @@ export class ConsumerBinding {
   private async remove(unackedCount: number): Promise<void> {
     const { stream, consumer } = this;
     if (stream === undefined || !this.host.isReady()) return;
+    // No single member knows the position of the whole group.
+    if (this.request.isGroupPaused?.() === true && this.hasOtherMembers) return;
     const { api } = this.host;
     try {
       if (this.request.queueGroup !== undefined) {
