@@ -6,12 +6,14 @@ import { AdminError } from '../core/errors/admin.js';
 import { errorText, listed } from '../core/errors/describe.js';
 import { formatShellOption, resumeCommand } from '../core/errors/shell-command.js';
 import { activePauses, findGroupPause, parsePauses } from '../core/instances/pauses.js';
+import { runsSuffix } from '../core/options/service.js';
 import { covers } from '../core/options/subject-patterns.js';
-import { findServicePattern, getServiceName } from '../core/reports/channel-info.js';
-import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
+import { findListedChannel, findServicePattern, getServiceName } from '../core/reports/channel-info.js';
+import type { ChannelInfo, ChannelSource, ConsumerDetails, SubscriptionDetails } from '../core/reports/channel-info.js';
 import type { RecordCounts, ServiceSelector } from '../core/store/service-records.js';
 import { removeDurable } from '../drivers/stan/remove-durable.js';
 import type { ForgetRequest, ForgetResult } from './api/forget.js';
+import { toKey } from './doctor/snapshot.js';
 import { isFollowed, readPauses } from './pauses/control-channel.js';
 import { storePauses } from './pauses/store-pauses.js';
 import { findTarget, listSubscriptions } from './pauses/find-target.js';
@@ -20,6 +22,7 @@ import type { Target } from './shared/service-directory.js';
 import * as is from './shared/arguments.js';
 import { readLast } from './shared/channel-reader.js';
 import type { AdminContext } from './shared/context.js';
+import { findUniqueName, listDurableNames, removeConsumerCommand } from './shared/durable-names.js';
 import { logGroups } from './shared/log-groups.js';
 import { readChannels, requireChannel } from './shared/session.js';
 import type { BrokerConnection, Session } from './shared/session.js';
@@ -29,42 +32,59 @@ export async function forget(context: AdminContext, request: ForgetRequest): Pro
   is.assertRequest('forget', request, {
     service: is.required(is.text),
     subject: is.pattern,
+    durable: is.text,
     records: is.flag,
     consumers: is.listOf(is.text),
     confirm: is.callback,
     commandFlags: is.listOf(is.text),
   });
   const { session, stores } = context;
-  const { service, subject: channel, records: withRecords = false, consumers = [], commandFlags: flags = [] } = request;
-  if (withRecords && (channel !== undefined || stores.length === 0))
+  const { service, subject: channel, durable, records: withRecords = false } = request;
+  const { consumers = [], commandFlags: flags = [] } = request;
+  if (withRecords && ((channel ?? durable) !== undefined || stores.length === 0))
     throw new AdminError(
       'STAN_REJECTED',
-      '"records" deletes the records of the whole service, so it needs the option "stores" and cannot be combined with "subject"',
+      '"records" deletes the records of the whole service, so it needs the option "stores" and cannot be combined with "subject" or "durable"',
     );
   const target = await findTarget(context, service, { subject: channel, prefersGroup: true });
   const selectors = target.groups.map((group, index) => ({ service: group, consumers: index === 0 ? consumers : [] }));
   const records = withRecords ? await countRecords(context, selectors) : undefined;
   const hasRecords = Object.values(records ?? {}).some((count) => count !== 0);
-  const wanted = { service, channel, target, flags, hasRecords };
-  const kept = target.service === service ? target.others.filter(({ isAbsent }) => isAbsent !== true) : [];
+  const wanted = { service, channel, durable, target, flags, hasRecords };
+  const kept =
+    target.service === service && durable === undefined
+      ? target.others.filter(({ isAbsent }) => isAbsent !== true)
+      : [];
   const otherGroups = kept.filter((one) => one.isBroadcast !== true && replayedSubject(one.subject) === undefined);
-  const toResult = ({ durables, keptReplays }: RemovalPlan): ForgetResult => ({
-    durables: durables.map(({ subject, durableName = '', total }) => ({ subject, durableName, total })),
-    keptReplays: keptReplays.map(({ subject }) => subject),
-    records,
-    ...(otherGroups.length > 0 && {
-      warnings: [
+  const toResult = (plan: RemovalPlan): ForgetResult => {
+    const warnings = [...plan.warnings];
+    if (otherGroups.length > 0)
+      warnings.push(
         `the durables of ${listGroupNames(otherGroups)} are kept; "${service}/*" names all groups of the service`,
-      ],
-    }),
-  });
-  await request.confirm?.(toResult(await planRemoval(session, wanted)));
+      );
+    return {
+      durables: plan.durables.map(({ subject, durableName = '', total }) => ({ subject, durableName, total })),
+      keptReplays: plan.keptReplays.map(({ subject }) => subject),
+      records,
+      ...(warnings.length > 0 && { warnings }),
+    };
+  };
+  const prepare = async (): Promise<RemovalPlan> => {
+    const plan = await planRemoval(session, wanted);
+    if (withRecords) await assertOwnRecords(context, plan.ofOtherServices, consumers);
+    return plan;
+  };
+  const shown = request.confirm === undefined ? undefined : await prepare();
+  if (shown !== undefined) await request.confirm?.(toResult(shown));
 
   // Plan again: the service may have been started during the confirmation.
-  const plan = await planRemoval(session, wanted);
-  await dropDeadLetterRequests(session, wanted);
-  await removeDurables(session, plan.durables);
-  logGroups(session, 'removed', 'durable', plan.durables.map(getServiceName));
+  const plan = await prepare();
+  if (shown !== undefined) assertShown(service, plan, shown);
+  await dropDeadLetterRequests(session, wanted, plan.unselected);
+  // A consumer with several subjects is listed once for each.
+  const durables = [...new Map(plan.durables.map((one) => [getIdentity(one), one])).values()];
+  await removeDurables(session, durables);
+  logGroups(session, 'removed', 'durable', durables.map(getServiceName));
   // Last, because a service that kept its positions but lost its versions would park every later event.
   try {
     for (const store of withRecords ? stores : [])
@@ -94,6 +114,33 @@ async function countRecords({ stores }: AdminContext, selectors: readonly Servic
   return total;
 }
 
+/**
+ * A store keeps records under the name of their group, so two services with one group name and one store share them.
+ * Inbox ids are kept by subject, which shows their service. Versions are not.
+ */
+async function assertOwnRecords(
+  context: AdminContext,
+  ofOtherServices: readonly SubscriptionDetails[],
+  consumers: readonly string[],
+): Promise<void> {
+  for (const group of new Set(ofOtherServices.map(getServiceName))) {
+    if (consumers.includes(group)) continue;
+    const subjects = ofOtherServices.filter((one) => getServiceName(one) === group).map(({ subject }) => subject);
+    const { versions, parked } = await countRecords(context, [{ service: group, consumers: [] }]);
+    const inboxes = subjects.map((subject) => `${group}/${subject}`);
+    const selectors = inboxes.map((name) => ({ service: name, consumers: [group, name, name + runsSuffix] }));
+    const { inbox, runs } = await countRecords(context, selectors);
+    if (versions + parked + inbox + runs === 0) continue;
+    const problem =
+      `another service reads ${listed(subjects.map((subject) => `"${subject}"`))} in a group that is also named ` +
+      `"${group}", so the records of that name may be its own; nothing was changed. To rebuild both, forget its group ` +
+      'first. If it does not use this event store, add';
+    throw new AdminError('STAN_REJECTED', `${problem} "${group}" to "consumers"`, {
+      commandMessage: `${problem} ${formatShellOption('consumer', group)}`,
+    });
+  }
+}
+
 export function describeKeptReplay(subject: string): string {
   return (
     `the durable on "${subject}" is kept, so that old replays do not run again; if the service will not come back, ` +
@@ -106,6 +153,8 @@ interface Wanted {
   readonly service: string;
   /** Undefined for all channels. */
   readonly channel: string | undefined;
+  /** Undefined for all durables. */
+  readonly durable: string | undefined;
   /** The connection flags, for suggested commands. */
   readonly flags: readonly string[];
   readonly target: Target;
@@ -117,26 +166,97 @@ interface RemovalPlan {
   readonly durables: readonly SubscriptionDetails[];
   /** A new durable on a replay channel would start from its first message. */
   readonly keptReplays: readonly SubscriptionDetails[];
+  /** The service's subscriptions that `durable` does not name. */
+  readonly unselected: readonly SubscriptionDetails[];
+  /** The subscriptions of other services that have a group of the same name. */
+  readonly ofOtherServices: readonly SubscriptionDetails[];
+  /** One for each consumer of another program that is kept. */
+  readonly warnings: readonly string[];
 }
 
 /** @throws AdminError if there is nothing to forget, a stream is down, or the service is connected or paused */
 async function planRemoval(session: Session, wanted: Wanted): Promise<RemovalPlan> {
-  const { service, channel, target, hasRecords } = wanted;
+  const { service, channel, durable, target, hasRecords } = wanted;
   const source = await session.channels();
   const channels =
-    channel === undefined ? await readAllChannels(source, service) : [await requireChannel(source, channel)];
-  const own = channels.flatMap((one) => listSubscriptions(one, target));
+    channel === undefined
+      ? await readAllChannels(source, service)
+      : [(await findListedChannel(source, channel)) ?? (await requireChannel(source, channel))];
+  const control = await source.channel(target.control);
+  const own = channels.flatMap((one) => listOwn(one, target));
+  // The durable for replays is named after its group, so it stays in use when `durableName` changes.
+  const nameable = own.filter(({ subject }) => channel !== undefined || replayedSubject(subject) === undefined);
+  const selected = durable === undefined ? own : nameable.filter((one) => listDurableNames(one).includes(durable));
+  const isOfPackage = control !== undefined || own.some(({ consumer }) => consumer?.isForeign === false);
   const durables: SubscriptionDetails[] = [];
   const keptReplays: SubscriptionDetails[] = [];
+  const warnings: string[] = [];
   for (const one of channels) {
-    const found = listSubscriptions(one, target).filter(({ isDurable }) => isDurable);
+    const found = one.subscriptions.filter((candidate) => candidate.isDurable && selected.includes(candidate));
+    if (durable !== undefined && found.length > 1) throw toAmbiguousError(durable, one, found);
     const isKept = found.length > 0 && channel === undefined && (await hasReplays(session, one));
-    (isKept ? keptReplays : durables).push(...found);
+    for (const candidate of found) {
+      const { consumer } = candidate;
+      // No handler reads several subjects or a view with one consumer, so such a consumer only shares the name.
+      const isOutOfScope = channel === undefined ? one.isView === true && isOfPackage : consumer?.subjects.length !== 1;
+      if (consumer?.isForeign === true && isOutOfScope) warnings.push(describeKeptConsumer(consumer));
+      else (isKept ? keptReplays : durables).push(candidate);
+    }
   }
-  if (durables.length === 0 && !hasRecords) throw nothingToForget(wanted, channels, keptReplays);
-  assertOffline(service, own);
-  await assertNotPaused(await source.channel(target.control), session, wanted, durables);
-  return { durables, keptReplays };
+  if (durables.length === 0 && !hasRecords)
+    throw warnings.length > 0
+      ? new AdminError('STAN_REJECTED', `nothing was changed: ${warnings.join('; ')}`)
+      : nothingToForget(wanted, channels, keptReplays);
+  assertOffline(service, selected);
+  await assertNotPaused(control, session, wanted, durables);
+  // A replay durable outlives a service that was renamed or retired.
+  const ofOtherServices = channels
+    .flatMap(({ subject, subscriptions }) => (replayedSubject(subject) === undefined ? subscriptions : []))
+    .filter((one) => target.groups.includes(getServiceName(one)) && !own.includes(one));
+  return { durables, keptReplays, unselected: own.filter((one) => !selected.includes(one)), ofOtherServices, warnings };
+}
+
+/** No service claims the name of a view, so the subjects of the consumer show whether it belongs to another service. */
+function listOwn(channel: ChannelInfo, target: Target): SubscriptionDetails[] {
+  const found = listSubscriptions(channel, target);
+  if (channel.isView !== true) return found;
+  return found.filter((one) =>
+    one.consumer?.subjects.every((subject) => target.includes(getServiceName(one), subject)),
+  );
+}
+
+function describeKeptConsumer(consumer: ConsumerDetails): string {
+  const subjects = listed(consumer.subjects.map((subject) => `"${subject}"`));
+  return (
+    `the consumer "${consumer.name}" of another program, which reads ${subjects}, is kept; if that program is ` +
+    `retired, run "${removeConsumerCommand(consumer)}"`
+  );
+}
+
+function toAmbiguousError(name: string, channel: ChannelInfo, found: readonly SubscriptionDetails[]): AdminError {
+  const choices = found.flatMap((one) => {
+    const unique = findUniqueName(one, channel);
+    if (unique !== undefined) return `name "${unique}"`;
+    return one.consumer === undefined ? [] : `run "${removeConsumerCommand(one.consumer)}"`;
+  });
+  return new AdminError(
+    'STAN_REJECTED',
+    `"${name}" matches ${found.length} durables on "${channel.subject}": ${choices.join(', or ')}; nothing was changed`,
+  );
+}
+
+function assertShown(service: string, plan: RemovalPlan, shown: RemovalPlan): void {
+  const confirmed = new Set(shown.durables.map(getIdentity));
+  const added = plan.durables.find((one) => !confirmed.has(getIdentity(one)));
+  if (added === undefined) return;
+  throw new AdminError(
+    'STAN_REJECTED',
+    `"${service}" has created a durable on "${added.subject}" during the confirmation: try again; nothing was changed`,
+  );
+}
+
+function getIdentity(durable: SubscriptionDetails): string {
+  return durable.consumer === undefined ? toKey(durable) : JSON.stringify(durable.consumer);
 }
 
 /** A durable on a stream that is down would survive, and the service would skip the events before its position. */
@@ -159,7 +279,7 @@ async function hasReplays(session: Session, { subject, events }: ChannelInfo): P
 }
 
 function nothingToForget(
-  { service, channel, target }: Wanted,
+  { service, channel, durable, target }: Wanted,
   [first]: readonly ChannelInfo[],
   [kept]: readonly SubscriptionDetails[],
 ): AdminError {
@@ -176,21 +296,29 @@ function nothingToForget(
         `--channel '${pattern}'`,
     );
   const where = channel === undefined ? '' : ` on "${channel}"`;
+  if (durable !== undefined)
+    return new AdminError('STAN_NOT_FOUND', `"${service}" has no durable "${durable}"${where}; check its durableName`);
   return new AdminError(
     'STAN_NOT_FOUND',
     `"${service}" has no durable${where}; "nestjs-stan lag" lists the services that have one`,
   );
 }
 
-/** A service that starts over should try the events of `dead-letters add` again. */
-async function dropDeadLetterRequests(session: Session, { channel, target }: Wanted): Promise<void> {
+/** A service that starts over should try the events of `dead-letters add` again. A durable that stays still needs them. */
+async function dropDeadLetterRequests(
+  session: Session,
+  { channel, target }: Wanted,
+  kept: readonly SubscriptionDetails[],
+): Promise<void> {
   const control = await (await session.channels()).channel(target.control);
   if (control === undefined || control.events === 0) return;
   const connection = await session.connect();
   const last = await readLast(connection.driver, control.subject);
   const paused = last === undefined ? undefined : parsePauses(last.data);
   const isDropped = (request: DeadLetterRequest): boolean =>
-    target.groups.includes(request.service) && (channel === undefined || covers(channel, request.subject));
+    target.groups.includes(request.service) &&
+    (channel === undefined || covers(channel, request.subject)) &&
+    !kept.some((one) => getServiceName(one) === request.service && covers(one.subject, request.subject));
   if (last === undefined || paused === undefined || !parseDeadLetterRequests(last.data).some(isDropped)) return;
   await storePauses(connection, control.subject, paused, '', (requests) => requests.filter((one) => !isDropped(one)));
 }
@@ -231,8 +359,8 @@ async function assertNotPaused(
 
 async function removeDurables(session: Session, durables: readonly SubscriptionDetails[]): Promise<void> {
   const source = await session.channels();
-  if (source.removeService !== undefined) {
-    for (const durable of durables) await source.removeService(durable.subject, getServiceName(durable));
+  if (source.removeConsumer !== undefined) {
+    for (const { consumer } of durables) if (consumer !== undefined) await source.removeConsumer(consumer);
     return;
   }
   // On STAN, a durable without a queue group can only be removed under the client id that owns it.

@@ -13,6 +13,7 @@ import { createProgram, onRun, runProgram, toHandledSubject } from './shared/pro
 
 interface ForgetOptions extends ConnectionFlags {
   readonly channel?: string;
+  readonly durable?: string;
   readonly database?: string;
   readonly schema: string;
   readonly consumer?: readonly string[];
@@ -24,7 +25,12 @@ export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Removes the durables of a stopped service, to retire it or to rebuild its read model.';
   const program = addConnectionFlags(createProgram('forget', description, io), io)
     .argument('<service>', "a service or a group; 'orders/*' includes the handlers that have their own queue group")
-    .option('--channel <name>', 'remove only the durable on this channel', toHandledSubject)
+    .option('--channel <name>', 'remove only the durables on this channel', toHandledSubject)
+    .option(
+      '--durable <name>',
+      'remove only the durable of this name or client id; its others may be in use',
+      parseText,
+    )
     .option(
       '--database <url>',
       'also delete its versions, inbox ids and parked events in this Postgres or MongoDB',
@@ -44,36 +50,47 @@ function collectConsumer(text: string, previous: readonly string[] | undefined):
 }
 
 async function forget(service: string, options: ForgetOptions, flags: readonly string[], io: CliIo): Promise<void> {
-  const { channel: subject, database, consumer: consumers = [] } = options;
+  const { channel: subject, durable, database, consumer: consumers = [] } = options;
   if (database !== undefined && subject !== undefined)
     throw new UsageError(
       '--database clears the whole service, since versions are not kept per channel: omit --channel',
     );
+  if (database !== undefined && durable !== undefined)
+    throw new UsageError('--database clears the whole service, since its durables share their records: omit --durable');
+  const what = durable === undefined ? `"${service}"` : `the durable "${durable}" of "${service}"`;
   if (database === undefined && consumers.length > 0) throw new UsageError('--consumer needs --database');
   const confirm = async (plan: ForgetResult): Promise<void> => {
-    const rows = plan.durables.map((durable) => [durable.subject, durable.durableName, String(durable.total)]);
+    const rows = plan.durables.map((one) => [one.subject, one.durableName, String(one.total)]);
     if (rows.length > 0) printTable(io, columns, rows);
     printWarnings(io, plan.warnings ?? []);
-    if (options.yes !== true) await ask(io, service, plan);
+    if (options.yes !== true) await ask(io, what, plan);
   };
   const { durables, keptReplays, records } = await withAdmin({ ...options, hasSlowQueries: true }, io, (admin) =>
-    admin.forget({ service, subject, records: database !== undefined, consumers, confirm, commandFlags: flags }),
+    admin.forget({
+      service,
+      subject,
+      durable,
+      records: database !== undefined,
+      consumers,
+      confirm,
+      commandFlags: flags,
+    }),
   );
   if (durables.length > 0)
-    printMessage(io.stdout, `"${service}" is forgotten on ${listed(durables.map((one) => `"${one.subject}"`))}`);
+    printMessage(io.stdout, `${what} is forgotten on ${listed(durables.map((one) => `"${one.subject}"`))}`);
   for (const kept of keptReplays) printMessage(io.stdout, describeKeptReplay(kept));
   if (records !== undefined) printMessage(io.stdout, `deleted from the event store: ${formatCounts(records)}`);
 }
 
 const columns = [{ title: 'CHANNEL' }, { title: 'DURABLE' }, { title: 'TO HANDLE', isNumber: true }];
 
-async function ask(io: CliIo, service: string, { durables, records }: ForgetResult): Promise<void> {
+async function ask(io: CliIo, what: string, { durables, records }: ForgetResult): Promise<void> {
   const total = durables.reduce((sum, one) => sum + one.total, 0);
   const loss = total === 0 ? '' : `, and never handle ${formatCount(total, 'event')}`;
   const question =
     records === undefined
-      ? `Forget "${service}" on these channels${loss}?`
-      : `Forget "${service}", and delete ${formatCounts(records)} from the event store?`;
+      ? `Forget ${what} on these channels${loss}?`
+      : `Forget ${what}, and delete ${formatCounts(records)} from the event store?`;
   const reply = await io.ask(`${question} [y/N] `);
   if (reply === undefined)
     throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');

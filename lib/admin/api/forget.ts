@@ -7,6 +7,11 @@ export interface ForgetRequest {
   readonly service: string;
   /** Only on this subject or pattern. */
   readonly subject?: string | undefined;
+  /**
+   * Only the durable of this name; the service may keep reading its others. If several durables on a subject have one name,
+   * pass the client id of the instance, or the name of the JetStream consumer.
+   */
+  readonly durable?: string | undefined;
   /** Also deletes the service's versions, inbox ids and parked events in `stores`. */
   readonly records?: boolean | undefined;
   /** With `records`, also deletes the ids of these `inbox.consumer` names. */
@@ -28,6 +33,6 @@ export interface ForgetResult {
   readonly keptReplays: readonly string[];
   /** Only with `records`. */
   readonly records?: Readonly<Record<'versions' | 'inbox' | 'parked' | 'runs', number>> | undefined;
-  /** Set if the service has other groups, whose durables are kept. */
+  /** Names what is kept: the durables of the service's other groups, and consumers of other programs. */
   readonly warnings?: readonly string[] | undefined;
 }

@@ -106,6 +106,8 @@ export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   readonly state: SubscriptionState;
   /** Set if it is `offline` because its running service has no handler for it. */
   readonly isLeftover?: true;
+  /** The value for `durable` in `forget()`. Set for a durable that no instance reads. */
+  readonly durable?: string | undefined;
   /** When the oldest unsent event was stored. Read for the 20 worst rows only. */
   readonly oldestAt?: string | undefined;
   readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;

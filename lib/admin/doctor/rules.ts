@@ -1,4 +1,10 @@
-import { formatShellCommand, formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
+import {
+  forgetCommand,
+  formatShellCommand,
+  formatShellOption,
+  resumeCommand,
+} from '../../core/errors/shell-command.js';
+import { getControlSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { lossRemedy } from '../../core/reports/lost-events.js';
@@ -6,6 +12,7 @@ import { formatCount, formatNumber } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import { isStandby } from '../../stan-monitoring/standby.js';
 import type { Finding } from '../api/overview.js';
+import { findUniqueName, listSiblings, removeConsumerCommand } from '../shared/durable-names.js';
 import { formatTime } from '../shared/format.js';
 import { isInternal, isToolReader } from '../shared/internal-subscriptions.js';
 import { Redactor } from '../shared/redactor.js';
@@ -342,7 +349,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     description: 'A durable has events to handle, and no instance reads it: its service is down, or lacks the handler.',
     check: perSubscription((subscription, channel, service, snapshot) => {
       if (!isAbandoned(snapshot, subscription) || renamedTo(channel, service) !== undefined) return undefined;
-      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
+      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription, channel);
       const owner = subscription.clientId === undefined ? 'service' : `instance "${subscription.clientId}"`;
       const moved = ' if it has moved to JetStream ("nestjs-stan migrate status"), start nothing here;';
       return {
@@ -351,7 +358,9 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
         remedy:
           `if it is paused ("nestjs-stan paused"), it waits for a resume;${snapshot.server === undefined ? '' : moved} ` +
           `${adviseOnUnclaimed(snapshot, subscription)}otherwise ${adviseOnOffline(snapshot, subscription, channel)}`,
-        advice: `start the ${owner}${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
+        advice: mayBeReplaced(subscription, channel)
+          ? `${describeReplaced(subscription)}, forget it`
+          : `start the ${owner}${findPause(snapshot, subscription) === undefined ? '' : ', and resume the subject'}`,
       };
     }),
   },
@@ -360,10 +369,10 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'warning',
     title: 'Job is not running',
     description: 'A `@StanCron` job has missed a due time, because no running instance has it.',
-    check: perSubscription((subscription, _channel, _service, snapshot) => {
+    check: perSubscription((subscription, channel, _service, snapshot) => {
       const dueAt = findMissedRun(snapshot, subscription);
       if (dueAt === undefined) return undefined;
-      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
+      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription, channel);
       return { finding: `it is offline, and has missed its run at ${formatTime(dueAt)}`, remedy: 'start the service' };
     }),
   },
@@ -372,10 +381,10 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     severity: 'info',
     title: 'Service stopped',
     description: 'No instance reads a durable, which has no events to handle yet.',
-    check: perSubscription((subscription, _channel, _service, snapshot) => {
+    check: perSubscription((subscription, channel, _service, snapshot) => {
       if (!isIdleOffline(snapshot, subscription) || findMissedRun(snapshot, subscription) !== undefined)
         return undefined;
-      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription);
+      if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription, channel);
       return {
         finding: 'it is offline, with no events to handle yet',
         remedy: 'start the service, unless it is retired',
@@ -619,15 +628,8 @@ function findMissedRun(snapshot: Snapshot, subscription: SubscriptionDetails): s
 }
 
 /** The handler may also belong to a deployment of the service that is down, so the rule keeps its severity. */
-function describeLeftover(snapshot: Snapshot, subscription: SubscriptionDetails): Observation {
-  const { typedFlags = [] } = snapshot;
-  const { subject, durableName = '', total } = subscription;
-  const flags = [formatShellOption('channel', subject), ...typedFlags];
-  const forget = formatShellCommand(
-    'nestjs-stan forget',
-    [getAddress(snapshot, getServiceName(subscription), subject).name],
-    flags,
-  );
+function describeLeftover(snapshot: Snapshot, subscription: SubscriptionDetails, channel: ChannelInfo): Observation {
+  const { durableName = '', total } = subscription;
   const waiting = total === 0 ? '' : `, which has ${formatCount(total, 'event')} to handle`;
   const restore = 'restore its handler, or start the deployment that has it; if it was removed on purpose';
   return {
@@ -635,7 +637,7 @@ function describeLeftover(snapshot: Snapshot, subscription: SubscriptionDetails)
     isLeftover: true,
     weight: total,
     finding: `the service is running, but no instance has a handler for the durable "${durableName}"${waiting}`,
-    remedy: `${restore}: ${forget}`,
+    remedy: `${restore}: ${formatRemoval(snapshot, subscription, channel)}`,
     advice: `${restore}, forget the durable`,
   };
 }
@@ -647,17 +649,38 @@ function adviseOnOffline(snapshot: Snapshot, subscription: SubscriptionDetails, 
   const isReadByService = ({ subscriptions }: ChannelInfo): boolean =>
     subscriptions.some((one) => !one.isOffline && getServiceName(one) === service);
   const isRunning = channels.some(isReadByService);
-  const flags = isRunning ? [formatShellOption('channel', channel.subject), ...typedFlags] : typedFlags;
-  const forget = formatShellCommand('nestjs-stan forget', [getAddress(snapshot, service, channel.subject).name], flags);
+  const remove = formatRemoval(snapshot, subscription, channel);
   // Without a queue group, each instance has a durable of its own.
   if (subscription.clientId !== undefined && isReadByService(channel))
-    return (
-      `start the instance "${subscription.clientId}"; if it is retired, stop the others and remove the positions of all ` +
-      `(they restart at their startAt, so they may miss or repeat events): ${forget}`
-    );
-  return isRunning
-    ? `restore its handler, or if it no longer needs the subject: ${forget}`
-    : `start the service, or if it is retired: ${forget}`;
+    return `start the instance "${subscription.clientId}", or if it is retired: ${remove}`;
+  const isOfPackage = ({ subject, subscriptions }: ChannelInfo): boolean =>
+    subject === getControlSubject(service) ||
+    subscriptions.some((one) => one.consumer?.isForeign === false && getServiceName(one) === service);
+  if (subscription.consumer?.isForeign === true && channels.some(isOfPackage))
+    return `start the program that reads the consumer "${subscription.consumer.name}", or if it is retired: ${remove}`;
+  if (mayBeReplaced(subscription, channel)) return `${describeReplaced(subscription)}: ${remove}`;
+  if (isRunning) return `restore its handler, or if it no longer needs the subject: ${remove}`;
+  const { name } = getAddress(snapshot, service, channel.subject);
+  return `start the service, or if it is retired: ${formatShellCommand('nestjs-stan forget', [name], typedFlags)}`;
+}
+
+/** A new `durableName` leaves the group's old durable behind. Only the service's options show which of them is in use. */
+function mayBeReplaced(subscription: SubscriptionDetails, channel: ChannelInfo): boolean {
+  return subscription.queueGroup !== undefined && listSiblings(subscription, channel).length > 0;
+}
+
+function describeReplaced({ durableName = '' }: SubscriptionDetails): string {
+  return `start the deployment whose durableName is "${durableName}", or if another durable has replaced this one`;
+}
+
+/** The command that removes this durable and no other. */
+function formatRemoval(snapshot: Snapshot, subscription: SubscriptionDetails, channel: ChannelInfo): string {
+  const { subject, durableName = '', consumer } = subscription;
+  const unique = findUniqueName(subscription, channel);
+  if (consumer?.isForeign === true && (unique === undefined || channel.isView === true || consumer.subjects.length > 1))
+    return removeConsumerCommand(consumer);
+  const { name } = getAddress(snapshot, getServiceName(subscription), subject);
+  return forgetCommand(subject, name, unique ?? durableName, snapshot.typedFlags);
 }
 
 /** Finds an online service on this channel whose name differs only by a version suffix, such as `orders-v2`. */

@@ -13,6 +13,7 @@ import type {
 } from '../api/overview.js';
 import { toPauseEnd } from '../pauses/list-pauses.js';
 import type { ServiceDirectory } from '../shared/service-directory.js';
+import { findUniqueName } from '../shared/durable-names.js';
 import { isInternal } from '../shared/internal-subscriptions.js';
 import { findCrashLoop } from './crash-loops.js';
 import type { ReadEventTime } from './event-times.js';
@@ -57,11 +58,14 @@ export async function describeSubscriptions(
     const received = channel.isShared === true ? (subscription.deliveries ?? 0) + lag.behind : channel.lastSequence;
     const state = getState(snapshot, subscription, failing);
     const leftover = state === 'offline' && isLeftover(snapshot, subscription) && { isLeftover: true as const };
+    const { isOffline, durableName } = subscription;
+    const removable = isOffline &&
+      durableName !== undefined && { durable: findUniqueName(subscription, channel) ?? durableName };
     return {
       channel,
       subscription,
       state,
-      details: { ...lag, ...timing, instances, failing, failingEvents, received, ...leftover },
+      details: { ...lag, ...timing, instances, failing, failingEvents, received, ...leftover, ...removable },
     };
   });
   rows.sort(

@@ -41,6 +41,7 @@ const examples = [
   'schedules list --service reports',
   'schedules run report.build',
   'forget mail --channel order.placed',
+  'forget mail --durable mail-old',
   'dead-letters list --service mail',
   'dead-letters show 3 --service mail',
   'dead-letters replay --all --handler --service mail',

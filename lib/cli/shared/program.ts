@@ -92,7 +92,7 @@ export async function runProgram(
 
 /** The last value wins, so that a script can override an alias. Somebody who meant both must not miss that. */
 function warnOfRepeatedFilters(argv: readonly string[], io: CliIo): void {
-  for (const flag of ['--service', '--subject', '--channel'])
+  for (const flag of ['--service', '--subject', '--channel', '--durable'])
     if (argv.filter((word) => word === flag || word.startsWith(`${flag}=`)).length > 1)
       printMessage(io.stderr, `warning: only the last ${flag} counts; run the command once for each`);
 }

@@ -19,6 +19,17 @@ export function formatShellCommand(command: string, names: readonly string[], op
 export const resumeCommand = (subject: string, service: string, options: readonly string[] = []): string =>
   formatShellCommand('nestjs-stan resume', [subject], [formatShellOption('service', service), ...options]);
 
+/** The command that removes one durable. `options` must already be quoted. */
+export function forgetCommand(
+  subject: string,
+  service: string,
+  durable: string,
+  options: readonly string[] = [],
+): string {
+  const flags = [formatShellOption('channel', subject), formatShellOption('durable', durable), ...options];
+  return formatShellCommand('nestjs-stan forget', [service], flags);
+}
+
 /** The command that dead-letters one event. `options` must already be quoted. */
 export function deadLetterCommand(
   subject: string,

@@ -25,8 +25,8 @@ export interface ChannelSource {
    * had a delivery since it was read. Omitted for STAN, which has no naks.
    */
   redeliver?(subscription: SubscriptionDetails, sequence: number): Promise<boolean>;
-  /** Deletes a service's durables on a subject. Omitted for STAN, where unsubscribing does that. */
-  removeService?(subject: string, service: string): Promise<number>;
+  /** Deletes a consumer. Omitted for STAN, where unsubscribing removes a durable. */
+  removeConsumer?(consumer: ConsumerDetails): Promise<void>;
 }
 
 /** A STAN channel, or a JetStream subject with its stream. */
@@ -120,6 +120,17 @@ export interface SubscriptionDetails extends SubscriptionLag {
   readonly readers: readonly SubscriberStats[];
   /** When a pause on the server ends. */
   readonly pausedUntil?: string;
+  /** JetStream only. */
+  readonly consumer?: ConsumerDetails;
+}
+
+export interface ConsumerDetails {
+  readonly stream: string;
+  readonly name: string;
+  /** The consumer is listed as a subscription of each of these subjects or patterns. */
+  readonly subjects: readonly string[];
+  /** True if this package has not created it. */
+  readonly isForeign: boolean;
 }
 
 /** The name of the service: its queue group, else its durable name, else its client id. */

@@ -19,7 +19,7 @@ export function ForgetButton({ row }: { row: SubscriptionOverview }): VNode | nu
 }
 
 function createForgetAction(row: SubscriptionOverview): Action {
-  const { subject, behind, unacked } = row;
+  const { subject, durable, behind, unacked } = row;
   const service = formatGroup(row);
   const total = behind + unacked;
   return {
@@ -27,20 +27,20 @@ function createForgetAction(row: SubscriptionOverview): Action {
     content: (
       <>
         <p>
-          This deletes the durable, which is the position of {service} in <code>{subject}</code>
+          This deletes the durable <code>{durable}</code>, which is a position of {service} in <code>{subject}</code>
           {total > 0 && `, with ${formatCount(total, 'event')} that it has not handled`}. The events stay in the broker,
-          and other services are not affected. This cannot be undone.
+          and other durables are not affected. This cannot be undone.
         </p>
         <p class="note warning small">
-          Do this only if the handler is gone permanently. If it comes back, it starts over at its <code>startAt</code>,
-          so it may repeat or miss events.
+          Do this only if no handler will use this durable again. A handler that comes back starts over at its{' '}
+          <code>startAt</code>, so it may repeat or miss events.
         </p>
       </>
     ),
     confirmLabel: 'Forget',
     isDestructive: true,
     route: 'forget',
-    body: () => ({ service, subject }),
+    body: () => ({ service, subject, durable }),
     describeResult: () => `The durable of ${service} on ${subject} was deleted.`,
   };
 }

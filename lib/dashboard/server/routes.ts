@@ -78,7 +78,7 @@ export const actions = {
   resume: (admin, input) => admin.resume(readParameters(input, { service: text, subject }, {})),
   // Forgetting a whole service is left to the command.
   forget: async (admin, input) => {
-    const { durables } = await admin.forget(readParameters(input, { service: text, subject }, {}));
+    const { durables } = await admin.forget(readParameters(input, { service: text, subject }, { durable: text }));
     return { done: durables.length, remaining: 0, warnings: [] };
   },
   'running/cancel': (admin, input, by) =>

@@ -3,7 +3,12 @@ import { StanError } from '../../core/errors/base.js';
 import { errorText } from '../../core/errors/describe.js';
 import { MonitoringError } from '../../core/errors/stores-and-tools.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../../core/reports/channel-info.js';
+import type {
+  ChannelInfo,
+  ChannelSource,
+  ConsumerDetails,
+  SubscriptionDetails,
+} from '../../core/reports/channel-info.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
@@ -116,8 +121,8 @@ export class JetStreamChannels implements ChannelSource {
     return isSent;
   }
 
-  removeService(subject: string, service: string): Promise<number> {
-    return this.withEachConsumer(subject, service, (stream, { name }) => this.api.deleteConsumer(stream, name));
+  async removeConsumer({ stream, name }: ConsumerDetails): Promise<void> {
+    await this.withMonitoringError(() => unlessMissing(this.api.deleteConsumer(stream, name)));
   }
 
   private async find(subject: string, onUnavailable?: (what: string) => void): Promise<ChannelInfo | undefined> {
@@ -265,7 +270,9 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
       const pattern = read.includes(subject) ? undefined : read.find((one) => covers(one, subject));
       const isAtLimit = estimateUnsentSinceMs(stream, consumer) <= getDroppedBeforeMs(stream);
       const dropped = isOnlyOne && isAtLimit ? state.first_seq - 1 : 0;
-      const info = toSubscription(name, consumer, dropped);
+      const isForeign = getConsumerOwner(consumer).clientId === undefined;
+      const details = { stream: config.name, name: consumer.name, subjects: read, isForeign };
+      const info = { ...toSubscription(name, consumer, dropped), consumer: details };
       return pattern === undefined ? info : { ...info, pattern };
     }),
     limits: {

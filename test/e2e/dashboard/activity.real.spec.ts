@@ -184,6 +184,24 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await press(page, 'Forget');
     await shows(page.getByRole('region', { name: 'Subscriptions' }), /^(?!.*order\.archived).*order\.paid/);
   });
+
+  it('forgets only the old durable of a service that has a new durableName', async () => {
+    const startWith = (durableName: string) =>
+      start(
+        'ledger',
+        listenerFor('entry.made', { durableName }, () => 0),
+      );
+    await (await startWith('before')).close();
+    await (await startWith('restored')).client.emitAsync('entry.made', {});
+    const { url } = await startDashboardCommand(broker, ['--allow-writes']);
+    const page = await open(`${url}#/subscription?service=ledger&subject=entry.made`);
+    await press(page, 'Forget ledger on entry.made');
+    await shows(page.getByRole('dialog'), /deletes the durable before/);
+    await press(page, 'Forget');
+    await eventually(async () =>
+      expect(await broker.facts.subscriptions('entry.made')).toMatchObject([{ is_offline: false }]),
+    );
+  });
 });
 
 async function press(page: Page, ...names: string[]): Promise<void> {

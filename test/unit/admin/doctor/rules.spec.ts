@@ -208,14 +208,17 @@ describe('findings about a service', () => {
 
   it('suggest forgetting only the channel of a service that still reads others', () => {
     const other = channel([subscription('shipping')], { subject: 'placed' });
-    const [{ remedy }] = find([channel([subscription('shipping', { isOffline: true })]), other]);
-    expect(remedy).toMatch(/nestjs-stan forget shipping --channel paid$/);
+    const [{ remedy }] = find([
+      channel([subscription('shipping', { isOffline: true, durableName: 'shipping' })]),
+      other,
+    ]);
+    expect(remedy).toMatch(/nestjs-stan forget shipping --channel paid --durable shipping$/);
   });
 
-  it('name the offline instance if others with their own durables still run, since forget rejects those', () => {
+  it('name the offline instance if others with their own durables still run, and forget only its durable', () => {
     const instance = (clientId, isOffline) => subscription(undefined, { durableName: 'cache', clientId, isOffline });
     const [{ remedy }] = find([channel([instance('cache-0', false), instance('cache-1', true)])]);
-    expect(remedy).toMatch(/start the instance "cache-1"; .*stop the others.*forget cache --channel paid$/);
+    expect(remedy).toMatch(/start the instance "cache-1", .*forget cache --channel paid --durable cache-1$/);
   });
 
   it.each([
