@@ -14,7 +14,10 @@ export function checkMemoryStreams(snapshot: Snapshot): Observation[] {
     .map(({ about, title, purpose, replicas = 1 }) => ({
       ...about,
       finding: `${title} keeps ${purpose === undefined ? 'events' : ownStreams[purpose].holds} in memory`,
-      remedy: `a restart of ${replicas > 1 ? 'all its servers' : 'the server'} loses them: recreate it with file storage`,
+      remedy:
+        `a restart of ${replicas > 1 ? 'all its servers' : 'the server'} loses them: recreate it with file storage. ` +
+        'Deleting the stream deletes its messages and the positions of all its consumers, so first stop its publishers ' +
+        'and wait until no service needs these messages',
     }));
 }
 
@@ -65,7 +68,8 @@ export function checkFullStorage(snapshot: Snapshot): Observation[] {
       finding: storage.full.join('; '),
       remedy:
         `once it is full, every publish is refused: ${repair}raise the limit in the server's configuration, or give ` +
-        `streams of events a max_age or max_bytes${start}`,
+        `streams of events a max_age or max_bytes${start}. Such a limit deletes the oldest events at once, even if a ` +
+        'service has not handled them, so check the lag first',
     },
   ];
 }

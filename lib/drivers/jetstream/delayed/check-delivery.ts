@@ -1,3 +1,4 @@
+import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import { getMinAckFloor } from '../ack-floor.js';
 import { configurationError, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
@@ -57,9 +58,13 @@ async function findSource(check: DeliveryCheck, subject: string): Promise<DueSou
 }
 
 export function toNoStreamError({ config: { name } }: StreamInfo, subject: string): JetStreamApiError {
+  const purges = [`${schedulePrefix}.${subject}.*`, toDueSubject(subject)].map(
+    (filter) => `"${formatShellCommand('nats stream purge', [name], [formatShellOption('subject', filter)])}"`,
+  );
   return configurationError(
     `they are kept in "${name}", but no stream has the subject "${subject}"`,
-    `add the subject to a stream, or purge its events from "${name}"`,
+    `add the subject to a stream, or delete its delayed events with ${purges.join(' and ')}; a purge without ` +
+      'a subject deletes the delayed events of all services',
   );
 }
 

@@ -281,7 +281,7 @@ export class ConsumerBinding {
       this.notices.warn(newStart.warning.reason, newStart.warning.advice);
     if (isFirst && isNew && request.durableName !== undefined && request.startAt === 'first' && hasEvents(consumer)) {
       const predecessor = await findPredecessor(api, stream.config.name, request).catch(() => undefined);
-      if (predecessor !== undefined) this.notices.reportPredecessor(stream.config.name, predecessor);
+      if (predecessor !== undefined) this.notices.reportPredecessor(stream.config.name, predecessor, consumer.name);
     }
     this.subscription.requests.applyLimits(consumer.config);
     if (isFirst) this.notices.reportLimits(consumer.config);

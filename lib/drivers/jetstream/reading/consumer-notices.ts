@@ -1,6 +1,6 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
-import { resumeCommand } from '../../../core/errors/shell-command.js';
+import { forgetCommand, resumeCommand } from '../../../core/errors/shell-command.js';
 import type { Problem } from '../../../core/reports/problems.js';
 import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
@@ -43,11 +43,14 @@ export class ConsumerNotices {
   }
 
   /** Call it when a new durable starts at the first event of its stream. */
-  reportPredecessor(stream: string, consumer: ConsumerInfo): void {
+  reportPredecessor(stream: string, consumer: ConsumerInfo, ownName: string): void {
+    const { subject, queueGroup, durableName = '' } = this.request;
+    // The durable name may also be the name of the predecessor.
+    const forget = forgetCommand(subject, queueGroup ?? durableName, ownName);
     const sequence = getMinAckFloor(consumer);
     this.warn(
       `it starts at the first event, although the consumer "${consumer.name}" of the stream "${stream}" has acked up to ${sequence}`,
-      `if this service replaces that consumer, stop it, delete its new consumer with "nestjs-stan forget", and set startAt: { sequence: ${sequence + 1} }`,
+      `if this service replaces that consumer, stop it, delete its new position on this subject with "${forget}", and set startAt: { sequence: ${sequence + 1} }`,
     );
   }
 

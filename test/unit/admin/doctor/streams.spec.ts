@@ -52,10 +52,16 @@ it('advises neither a limit on an own stream nor a restart before the repair, wh
   const channels = [channel('a:dead', {}, { bytes: 9 }), channel('a:dead.replay'), channel('orders')];
   const getRemedy = (delayedStream) =>
     find('storage-full', { channels, delayedStream, storage: { full: ['a'] } })[0]?.remedy;
-  expect(getRemedy(later)).toMatch(/refused: raise the limit.*the largest, "orders"$/);
+  expect(getRemedy(later)).toMatch(/refused: raise the limit.*the largest, "orders"\. .*deletes the oldest events/);
   expect(getRemedy({ ...later, maxAgeMs: dayMs })).toMatch(
     /first remove the max_age of "later".*; then raise the limit/,
   );
+});
+
+it('says what is deleted if a memory stream is recreated', () => {
+  expect(find('memory-stream', { channels: [channel('orders', {}, { isInMemory: true })] })).toMatchObject([
+    { remedy: expect.stringMatching(/deletes its messages and the positions/) },
+  ]);
 });
 
 it('says that a nearly full waiting stream rejects new records', () => {
