@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { expect, it } from 'vitest';
+import { runAdvice, startBystander } from '../support/advice.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { startNatsWithConfig } from '../support/nats-config.js';
 import { startStanClient } from '../support/stan-app.js';
@@ -25,16 +26,18 @@ async function startService() {
   await eventually(() => service.output.includes('ready'), patiently);
   const admin = new StanAdmin({ servers: url, driver });
   cleanUpAfterTest(() => admin.close());
-  return { service, admin, client: await startStanClient({ url, driver }) };
+  const broker = { url, driver, clusterId: 'none', cliEnv: { NATS_DRIVER: 'jetstream' } };
+  return { service, admin, broker, client: await startStanClient({ url, driver }) };
 }
 
 const findCrashLoops = ({ findings }) => findings.filter(({ rule }) => rule === 'crash-loop');
 
 it('an event that crashes its service is a finding, whose remedy ends the loop', async () => {
-  const { admin, client } = await startService();
+  const { admin, broker, client } = await startService();
   await client.emitAsync('pdf.invoice', 'fine');
   await eventually(async () => (await admin.overview()).subscriptions[0].unacked === 0, patiently);
-  await client.emitAsync('pdf.report', 'huge');
+  const bystander = await startBystander(broker, 'pdf.report');
+  await bystander.emit('huge');
   const overview = await eventually(async () => {
     const found = await admin.overview();
     return findCrashLoops(found).length > 0 && found;
@@ -42,15 +45,16 @@ it('an event that crashes its service is a finding, whose remedy ends the loop',
   const event = { subject: 'pdf.report', sequence: 2 };
   const remedy = expect.stringContaining('dead-letters add pdf.report --service pdf --sequence 2');
   expect(findCrashLoops(overview)).toMatchObject([{ severity: 'error', service: 'pdf', event, remedy }]);
-  expect(overview.subscriptions).toMatchObject([{ state: 'failing' }]);
+  expect(overview.subscriptions).toMatchObject([{ state: 'failing' }, { state: 'ok' }]);
 
-  await admin.deadLetters.add({ service: 'pdf', subject: event.subject, sequences: [event.sequence] });
+  await runAdvice(broker, findCrashLoops(overview)[0].remedy);
   await eventually(
     async () =>
       expect((await admin.overview()).findings).toContainEqual(expect.objectContaining({ rule: 'dead-letters' })),
     patiently,
   );
   await eventually(async () => expect(findCrashLoops(await admin.overview())).toEqual([]));
+  await bystander.expectEachEventOnce();
 }, 120_000);
 
 it('a deferred event that deploys have made every instance forget is no crash loop', async () => {
