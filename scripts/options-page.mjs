@@ -77,7 +77,7 @@ const explainedElsewhere = {
     'The [delays between deliveries](../guide/failures.md#backoff). Needs JetStream and a durable queue group, and excludes `lane`, `singleActive` and `maxInFlight: 1`.',
   lane: "Returns the name of an event's [lane](../consistency/ordering.md#lanes): 1 to 200 characters or an integer; `null` or `undefined` for none. In each instance, the events of a lane run one at a time, in stored order.",
   rateLimit:
-    "[`{ perSecond }`, or a name in `rateLimiters`](../guide/rate-limits.md). An event waits for its point before any transaction starts. Excludes `ackMode: 'onDelivery'`.",
+    "[`{ perSecond }`, or a name in `rateLimiters`](../guide/rate-limits.md). An event waits for its point before any transaction starts. Excludes `ackMode: 'onDelivery'` and `'onArrival'`.",
   maxInFlight:
     'The maximum number of unacked events per instance. It affects [ordering](../consistency/ordering.md) and [backlogs](delivery.md#backlogs).',
   queueGroup:

@@ -60,7 +60,7 @@ export interface StanCronOptions extends StanSubscriptionOptions {
   readonly timeZone?: string;
   /**
    * Skips a due time, with a warning, while the previous run has not ended in any instance. A run that waits for a retry
-   * has not ended. Needs JetStream, and `ackMode` other than `'onDelivery'`.
+   * has not ended. Needs JetStream, and `ackMode: 'afterHandler'` or `'manual'`.
    * @defaultValue false
    */
   readonly noOverlap?: boolean;

@@ -172,6 +172,7 @@ contract(
       ['an unknown time zone', '0 2 * * *', { timeZone: 'Mars/Olympus' }, /"timeZone" of Jobs.run/],
       ['no queue group', '0 2 * * *', { queueGroup: false }, /"queueGroup" of Jobs.run.*durable queue group/],
       ['noOverlap and an ack on delivery', '0 2 * * *', { noOverlap: true, ackMode: 'onDelivery' }, /"ackMode"/],
+      ['noOverlap and an ack on arrival', '0 2 * * *', { noOverlap: true, ackMode: 'onArrival' }, /"ackMode"/],
       ['no durable', '0 2 * * *', { durableName: false }, /"durableName" of Jobs.run.*durable queue group/],
     ])('fail to start with %s', async (_title, expression, options, message) => {
       await expect(createJob(expression, options).start()).rejects.toThrow(message);

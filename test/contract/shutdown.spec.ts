@@ -153,6 +153,24 @@ contract('shutdown', (t) => {
     await t.eventually(() => expect(seen.data).toEqual(upTo(20)));
   });
 
+  it('with onArrival, takes a backlog beyond maxInFlight, and drains it in order', async () => {
+    const subject = fresh('orders');
+    const seen = new Recorder<number>();
+    const mayEnd = latch();
+    const options = { ...durableQueue(fresh('orders')), ackMode: 'onArrival', concurrency: 1, maxInFlight: 4 } as const;
+    const handle: Handle = async (id: number, context) => {
+      seen.add(id, context);
+      await mayEnd.promise;
+    };
+    const app = await t.app({ controllers: [listenerFor(subject, options, handle)] });
+    await emitAll(await t.client(), subject, upTo(20));
+    await eventually(() => expect(app.server.load()[0]?.waiting).toBe(19));
+    const closed = app.server.close();
+    mayEnd.open();
+    await closed;
+    expect(seen.data).toEqual(upTo(20));
+  });
+
   it('calls an overridden close() before the drain, in a hybrid app too', async () => {
     const subject = fresh('orders');
     const [started, aborted] = [latch(), latch()];

@@ -128,6 +128,6 @@ StanModule.forRoot({});
 
 // Whether a cluster id is required depends on the broker, so it is checked at run time.
 expectTypeOf({ clientId: 'a' }).toExtend<StanServerOptions>();
-expectTypeOf<AckMode>().toEqualTypeOf<'afterHandler' | 'manual' | 'onDelivery'>();
+expectTypeOf<AckMode>().toEqualTypeOf<'afterHandler' | 'manual' | 'onDelivery' | 'onArrival'>();
 expectTypeOf<StanError['code']>().toEqualTypeOf<StanErrorCode>();
 expectTypeOf<StanContext['getTimestamp']>().returns.toEqualTypeOf<Date>();

@@ -67,3 +67,11 @@ it('with onDelivery, a drain that times out counts an overdue event that was ack
   await server.close();
   expect(lines.filter((line) => line.includes('dropped'))).toEqual([expect.stringMatching(/1 event of.*maxInFlight/)]);
 });
+
+it('with onArrival, a drain that times out counts the dropped events of a durable', async () => {
+  const hang = () => new Promise(() => undefined);
+  const { server, deliver } = await startService(hang, { ackMode: 'onArrival', concurrency: 1, durableName: 'orders' });
+  await deliver([1, 2, 3]);
+  await server.close();
+  expect(lines.filter((line) => line.includes('dropped'))).toEqual([expect.stringMatching(/2 events of.*onArrival/)]);
+});

@@ -42,6 +42,7 @@ describe('the option backoffMs', () => {
     [{ singleActive: true, concurrency: 1 }, /"backoffMs".*with singleActive.*the option version/],
     [{ maxInFlight: 1 }, /"backoffMs".*with maxInFlight: 1/],
     [{ ackMode: 'onDelivery' }, /"backoffMs".*onDelivery/],
+    [{ ackMode: 'onArrival' }, /"backoffMs".*onArrival/],
     [{ durableName: false }, /"backoffMs".*needs a durable queue group/],
     [{ queueGroup: false }, /"backoffMs".*needs a durable queue group/],
   ] as const)('is rejected with %j', (options, message) => {

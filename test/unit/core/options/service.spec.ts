@@ -17,6 +17,7 @@ it('a service gives its handlers a durable queue, retries, a delivery limit and 
 
 it('service defaults are dropped for a handler whose options conflict with them', () => {
   expect(serviceDefaults(server, 'tickets', { ackMode: 'onDelivery' })).toEqual(queue);
+  expect(serviceDefaults(server, 'tickets', { ackMode: 'onArrival' })).toEqual(queue);
   expect(serviceDefaults({ ...server, subscription: { ackMode: 'onDelivery' } }, 'tickets', {})).toEqual(queue);
   expect(serviceDefaults(server, 'orders:dead', {})).toEqual({ ...queue, retry: {} });
 });
