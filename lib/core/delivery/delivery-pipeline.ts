@@ -15,7 +15,7 @@ import { EventTable } from './event-table.js';
 import { ExtendableAckWait } from './ack-waits/extendable-ack-wait.js';
 import { FailureHandler } from './failure-handler.js';
 import { leavesTimeToRun } from './failure-policy.js';
-import { FixedAckWait } from './ack-waits/fixed-ack-wait.js';
+import { FixedAckWait, onTime } from './ack-waits/fixed-ack-wait.js';
 import { Runner } from './runner.js';
 import { Scheduler } from './scheduler.js';
 import { ackedOnArrival, delivered } from './sources.js';
@@ -118,8 +118,8 @@ export class DeliveryPipeline {
       duplicates.arrived(message, known.isSettled());
       const nowMs = this.monitor.arrivalMs();
       const leftMs = known.ackWaitLeftMs(nowMs);
-      const isOverdue = this.fixed?.recordRedelivery(known, message, nowMs) === true;
-      known.renew(message, nowMs);
+      const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, known, nowMs) ?? onTime;
+      known.renew(message, nowMs, unreadMs);
       if (isOverdue && this.scheduler.ackOnStart?.ackOverdue(known, nowMs) === true) this.scheduler.renewed(known);
       this.skip(message, reason);
       if (reason === 'running') this.monitor.redelivered(known, leftMs);
@@ -137,8 +137,9 @@ export class DeliveryPipeline {
       const delayMs = known === undefined ? 0 : this.delayOrSkip(known, message);
       if (delayMs === undefined || !this.scheduler.isOpen()) return;
       const nowMs = this.monitor.arrivalMs();
-      const isOverdue = known !== undefined && this.fixed?.recordRedelivery(known, message, nowMs) === true;
+      const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, known, nowMs) ?? onTime;
       const event = table.admit(message, delivered, nowMs);
+      event.backdate(unreadMs);
       if (isOverdue) this.scheduler.ackOnStart?.ackOverdue(event, nowMs);
       this.extendable?.adoptRenewals(event);
       this.scheduler.enter(event, delayMs);
@@ -273,6 +274,7 @@ export class DeliveryPipeline {
   /** Call it when a lost connection is back. */
   reconnected(): void {
     this.extendable?.onReconnect();
+    this.fixed?.onReconnect();
     this.scheduler.ackOnStart?.onReconnect();
   }
 

@@ -53,6 +53,8 @@ export interface DeliveryPipelineSetup {
   readonly ping?: (message: DriverMessage) => Promise<boolean>;
   /** See `Driver.isReady()`. */
   readonly isConnected?: () => boolean;
+  /** See `watchSocketReads()`. Without it, each message counts as just sent. */
+  readonly getReadUpToMs?: (() => number) | undefined;
   /** Called when `DeliveryPipeline.demand()` may have grown. */
   readonly onDemand?: () => void;
   /** Must not throw. */

@@ -34,6 +34,8 @@ export class TrackedEvent implements PendingMessage {
   unackedRuns = 0;
   /** Since when its handler has been returning without an ack. */
   unackedSinceMs: number | undefined = undefined;
+  /** How long its newest arrival may have waited in the socket of a blocked process. That counts against its ack wait. */
+  unreadMs = 0;
   private settled: boolean;
   private ackWaitFromMs: number;
   /** The tries of earlier deliveries that ended while a retry was waiting. */
@@ -130,17 +132,25 @@ export class TrackedEvent implements PendingMessage {
     this.message = message;
     this.source = source;
     this.arrivedAtMs = this.ackWaitFromMs = nowMs;
+    this.unreadMs = 0;
     this.tries = 0;
     this.maxRunsBefore = Infinity;
   }
 
   /** The message has arrived again while the event is here. */
-  renew(message: DriverMessage, nowMs: number): void {
+  renew(message: DriverMessage, nowMs: number, unreadMs = 0): void {
     this.discount();
     this.message = message;
-    this.arrivedAtMs = this.ackWaitFromMs = nowMs;
+    this.arrivedAtMs = nowMs;
+    this.backdate(unreadMs);
     if (this.settled) message.ack();
     this.owner.onRenewed(this);
+  }
+
+  /** Its ack wait began this long before its newest arrival. */
+  backdate(unreadMs: number): void {
+    this.unreadMs = unreadMs;
+    this.ackWaitFromMs = this.arrivedAtMs - unreadMs;
   }
 
   /** The server has restarted the ack wait at this time. */
@@ -302,6 +312,11 @@ export const redeliveryDelayMs = 500;
 /** After this long without a redelivery, another member must have an unacked event. */
 export function redeliveryTimeoutMs(ackWaitMs: number, deferMs = 0): number {
   return ackWaitMs * 2 + deferMs;
+}
+
+/** Compares timestamps first, because a server that lost its store gives low sequences to newer events. */
+export function byTime({ message: a }: TrackedEvent, { message: b }: TrackedEvent): number {
+  return a.timestampNs - b.timestampNs || a.sequence - b.sequence;
 }
 
 const noPayload = { data: Buffer.alloc(0), headerText: '', native: undefined, ack: () => false };

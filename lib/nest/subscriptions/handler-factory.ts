@@ -17,6 +17,7 @@ import { Gates } from '../../core/exactly-once/gates.js';
 import { Quota } from '../../core/limits/quota.js';
 import { HandleObserver } from '../../core/observe/handle-observer.js';
 import { SafeTelemetry, isDeliveryObserved, parseTraceId } from '../../core/observe/telemetry.js';
+import { acksOnStart } from '../../core/options/ack-mode.js';
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { EventClaims } from '../../core/instances/event-claims.js';
 import { isSharedGroup } from '../../core/options/shared-group.js';
@@ -26,6 +27,7 @@ import type { Decoder } from '../../core/payload/codec.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import { systemClock } from '../../core/util/clock.js';
+import { watchSocketReads } from '../../core/util/socket-reads.js';
 import { createInterceptorWarning, createLateReturnWarning } from '../handlers/abort-warnings.js';
 import { BatchScopes } from '../handlers/batch-scopes.js';
 import type { CheckedHandlers } from '../handlers/check-handlers.js';
@@ -56,6 +58,7 @@ export class HandlerFactory {
   private readonly handlers = new Map<SubscribableHandler, HandlerSubscription>();
   private readonly claims = new Map<string, EventClaims>();
   private readonly closed = new AbortController();
+  private getReadUpToMs: (() => number) | undefined;
   private wildcardHandlers: readonly SubscribableHandler[] = [];
   private readonly telemetry: SafeTelemetry | undefined;
   private state: 'open' | 'stopped' | 'closed' = 'open';
@@ -216,6 +219,7 @@ export class HandlerFactory {
       handlerName: name,
       clientId: server.connection.clientId,
       canExtendAckWait: driver.canExtendAckWait,
+      getReadUpToMs: this.watchReadsFor(subscribed),
       classifier: exceptionClassifier,
       deadLetterRequests: server.control === undefined ? undefined : this.deadLetterRequests,
       pattern: isPattern(subject) ? subject : undefined,
@@ -231,6 +235,14 @@ export class HandlerFactory {
       storeDeadLetter: (target, deadLetter) => this.storeDeadLetter(target, deadLetter),
       clock,
     };
+  }
+
+  /** Only `'onDelivery'` pays for this timer, since the modes that ack after the run promise no more than at least once. */
+  private watchReadsFor({ options }: Subscribed): (() => number) | undefined {
+    const { clock, driver } = this.context;
+    const isNeeded = acksOnStart(options) && isSharedGroup(options) && driver.canExtendAckWait !== true;
+    if (!isNeeded || clock !== systemClock) return undefined;
+    return (this.getReadUpToMs ??= watchSocketReads(this.closed.signal));
   }
 
   private getPipeline(handler: SubscribableHandler): DeliveryPipeline {

@@ -2,8 +2,8 @@ import type { DriverMessage } from '../../driver/driver.js';
 import { setImmediate } from '../../util/clock.js';
 import type { ClockTimer } from '../../util/clock.js';
 import type { EventTable } from '../event-table.js';
-import { byTime } from '../ordering/lanes.js';
 import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
+import { byTime } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
@@ -42,11 +42,12 @@ export class AckOnStart {
 
   /**
    * Acks a waiting event that the server may pass to another member at any moment, and returns whether it did. After a silence
-   * that may have happened already. Each ack lets in another event, so at most one window waits in this way.
+   * or a block that may have happened already. Each ack lets in another event, so at most one window waits in this way.
    */
   ackOverdue(event: TrackedEvent, nowMs: number): boolean {
     const hasRoom = this.ackedEarly.size < this.setup.options.maxInFlight;
-    if (event.state !== 'queued' || !hasRoom || this.isSilent(nowMs) || !event.ackBeforeRun()) return false;
+    const mayHaveMoved = this.isSilent(nowMs) || event.ackWaitLeftMs(nowMs) <= 0;
+    if (event.state !== 'queued' || !hasRoom || mayHaveMoved || !event.ackBeforeRun()) return false;
     this.ackedEarly.add(event);
     return true;
   }

@@ -55,6 +55,12 @@ export abstract class AckWaitPolicy {
     return event.ackWaitLeftMs(this.setup.clock.nowMs());
   }
 
+  /** Call it when later events have to wait for the redelivery of an expired event. */
+  onAwaited?(event: TrackedEvent): void;
+
+  /** When the event's redelivery is due if a fault of this instance has delayed it. */
+  getDelayedRedeliveryMs?(event: TrackedEvent, nowMs: number): number | undefined;
+
   /** The event's earlier failed deliveries, as far as the server knows. See "Failure counts" in CONTRIBUTING.md. */
   countEarlierFailures({ message, renewals, maxRunsBefore }: TrackedEvent): number {
     return Math.min(maxRunsBefore, message.redeliveryCount - renewals);

@@ -2,7 +2,7 @@ import type { DriverMessage } from '../../driver/driver.js';
 import { maxTimerMs } from '../../options/bounds.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
-import { redeliveryDelayMs, redeliveryTimeoutMs } from '../tracked-event.js';
+import { byTime, redeliveryDelayMs, redeliveryTimeoutMs } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
@@ -183,14 +183,14 @@ export class Lanes {
    * extra event before it gives up. The server sends redeliveries before new events.
    */
   private awaitFailed(entry: LaneEntry): void {
-    const { clock, ackWaitMs, isSharedGroup } = this.setup;
+    const { clock, ackWaitMs, policy } = this.setup;
     const { event } = entry;
     const timeoutMs = Math.min(
       redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs) + event.postponementMs,
       maxTimerMs,
     );
     const giveUp = (): void => this.remove(event);
-    if (!isSharedGroup || event.message.pullRedelivery === undefined) {
+    if (!policy.isShared || event.message.pullRedelivery === undefined) {
       this.giveUpAfter(entry, timeoutMs, giveUp);
       return;
     }
@@ -207,13 +207,14 @@ export class Lanes {
    * and the lane waits longer.
    */
   private awaitExpired(entry: LaneEntry): void {
-    const { clock, ackWaitMs, isSharedGroup, expire } = this.setup;
+    const { clock, ackWaitMs, policy, expire } = this.setup;
     const { event, lane } = entry;
     const nowMs = clock.nowMs();
     const deadlineMs = (event.pending?.ackDeadlineMs ?? nowMs) + event.postponementMs;
     const isOvertaken =
-      isSharedGroup && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
+      policy.isShared && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
     const timeoutAtMs = deadlineMs + (isOvertaken ? Math.min(redeliveryDelayMs, ackWaitMs) : ackWaitMs);
+    policy.onAwaited?.(event);
     if (timeoutAtMs >= entry.timeoutAtMs) return;
     stopWaiting(entry);
     entry.timeoutAtMs = timeoutAtMs;
@@ -227,9 +228,15 @@ export class Lanes {
 
   /** With `singleActive` no other member has the event, and an election can delay its redelivery for any length of time. */
   private giveUpAfter(entry: LaneEntry, timeoutMs: number, giveUp: () => void): void {
-    const { clock, ackWaitMs } = this.setup;
+    const { clock, ackWaitMs, policy } = this.setup;
     const { event } = entry;
     const cancel = clock.after(timeoutMs, () => {
+      const nowMs = clock.nowMs();
+      const leftMs = (policy.getDelayedRedeliveryMs?.(event, nowMs) ?? -Infinity) + redeliveryDelayMs - nowMs;
+      if (leftMs > 0) {
+        this.giveUpAfter(entry, Math.min(leftMs, maxTimerMs), giveUp);
+        return;
+      }
       const check = event.message.mayBeRedelivered?.();
       if (check === undefined) {
         if (event.source.kind === 'delivered') this.setup.onTimeout?.(event.message);
@@ -251,7 +258,12 @@ export class Lanes {
 }
 
 interface LanesSetup extends LaneReaderSetup {
-  readonly isSharedGroup: boolean;
+  /** See `AckWaitPolicy`. */
+  readonly policy: {
+    readonly isShared: boolean;
+    onAwaited?(event: TrackedEvent): void;
+    getDelayedRedeliveryMs?(event: TrackedEvent, nowMs: number): number | undefined;
+  };
   /** Whether enough ack wait is left to start an event. */
   readonly isInTime: (event: TrackedEvent) => boolean;
   /** Queues an event for a slot, after a delay. */
@@ -304,9 +316,4 @@ function stopWaiting(entry: LaneEntry): void {
   entry.cancelTimeout?.();
   entry.cancelTimeout = undefined;
   entry.timeoutAtMs = Infinity;
-}
-
-/** Compares timestamps first, because a server that lost its store gives low sequences to newer events. */
-export function byTime({ message: a }: TrackedEvent, { message: b }: TrackedEvent): number {
-  return a.timestampNs - b.timestampNs || a.sequence - b.sequence;
 }
