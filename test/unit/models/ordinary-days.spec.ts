@@ -21,6 +21,9 @@
  * - `idle`: no instance has a free slot for more than two ack waits while an event that it may start is waiting
  *   anywhere. It may not start an event that waits for a retry, its lane, a limit, or room in its `maxInFlight`. On
  *   JetStream with `timeoutMs`, the time counts from the event's last handover, since the server may choose a busy instance.
+ * - `prompt`: four ack waits after the last slow run, backlog or fault, a handler with spare capacity starts each new event
+ *   within a quarter of an ack wait. It applies to the days with steady traffic. On JetStream, a lane keeps this rule
+ *   only if its waiting events get in-progress acks, as with `timeoutMs`.
  * - `health`: an instance is `up` two ack waits after its own last failure and its delay, or its own loss of contact.
  * - `spacing`: the runs of a rate limit are evenly spaced, apart from an instance's first after a pause or a loss of contact.
  * - `log`: the log blames an event for a crash only if it has failed, outlasted its ack wait, or was with an instance that
@@ -263,6 +266,43 @@ for (const [situation, day] of Object.entries(days))
     const { violations } = await simulateDay(1, broker === 'JetStream', { latencyMs: 1, hasLane: false, ...day });
     expect(violations).toEqual({});
   });
+
+const steadyTraffic = { type: 'steady', atMs: 1, forMs: ackWaitMs * 8, keys: 1, gapMs: 400 };
+const slowJob = (ackWaits: number) => ({ type: 'slow', atMs: 0, forMs: 300, runMs: ackWaitMs * ackWaits });
+
+const disturbances = {
+  'a job of nearly an ack wait': [slowJob(0.95)],
+  'a job that outlasts the ack wait': [slowJob(1.05)],
+  'a job of several ack waits': [slowJob(2.5)],
+  'a slow job and a silent connection': [slowJob(1.05), { type: 'silence', atMs: ackWaitMs, forMs: 1_000 }],
+};
+
+async function expectToCatchUp(broker: string, day: object): Promise<void> {
+  const plan = { latencyMs: 1, hasLane: false, instances: 1, runMs: 5, ...day };
+  const { violations, coverage } = await simulateDay(1, broker === 'JetStream', plan);
+  const total = new Coverage();
+  total.add(coverage);
+  expect(violations).toEqual({});
+  expect(total.getPercent('prompt')).toBeGreaterThan(10);
+}
+
+for (const [disturbance, episodes] of Object.entries(disturbances))
+  it.each([
+    ['STAN', 'a lane', { hasLane: true }],
+    ['STAN', 'one slot and manual acks', { concurrency: 1, ackAfterMs: 0 }],
+    ['STAN', 'one slot and onDelivery', { concurrency: 1, ackMode: 'onDelivery' }],
+    ['JetStream', 'a lane and timeoutMs', { hasLane: true, timeoutMs: ackWaitMs * 3 }],
+  ])(`on %s, a handler with %s catches up after ${disturbance}`, (broker, _title, options) =>
+    expectToCatchUp(broker, { ...options, episodes: [...episodes, steadyTraffic] }),
+  );
+
+it('on STAN, the lanes of two instances catch up after a slow job in each', () =>
+  expectToCatchUp('STAN', {
+    instances: 2,
+    hasLane: true,
+    ackMode: 'onDelivery',
+    episodes: [slowJob(1.05), { ...steadyTraffic, gapMs: 130 }],
+  }));
 
 // The rule `idle` accepts handovers that reach only busy instances. The server may also choose an instance that stopped
 // in the last 30 s, if it has not noticed that an earlier connection is dead. Each such delivery costs one ack wait.

@@ -106,6 +106,11 @@ class Day {
 
   private async play(episode: Episode): Promise<void> {
     this.rules.record(episode.type);
+    if (episode.type !== 'steady') return this.rules.prompt.suspendDuring(this.disturb(episode));
+    return this.burst(episode.forMs / episode.gapMs, episode.keys, episode.gapMs, true);
+  }
+
+  private async disturb(episode: Exclude<Episode, { type: 'steady' }>): Promise<void> {
     switch (episode.type) {
       case 'burst':
         return this.burst(episode.count, episode.keys, episode.gapMs);
@@ -133,18 +138,19 @@ class Day {
     }
   }
 
-  private async burst(count: number, keys: number, gapMs: number): Promise<void> {
+  private async burst(count: number, keys: number, gapMs: number, isSteady = false): Promise<void> {
     const emitted: Promise<void>[] = [];
     for (let index = 0; index < count; index += 1) {
-      emitted.push(this.emit(`key-${index % keys}`, false));
+      emitted.push(this.emit(`key-${index % keys}`, false, isSteady));
       if (gapMs > 0) await elapse(gapMs);
     }
     await Promise.all(emitted);
   }
 
-  private async emit(key: string, isPoison: boolean): Promise<void> {
+  private async emit(key: string, isPoison: boolean, isSteady = false): Promise<void> {
     while (this.restart !== undefined) await this.restart;
     const event = this.rules.emitted(key, isPoison);
+    if (isSteady) this.rules.prompt.emitted(event);
     const publish = this.client.emitAsync(subject, {
       id: event.id,
       key,
@@ -292,7 +298,7 @@ class Day {
       backoffMs,
       timeoutMs,
       singleActive,
-      ackMode: ackAfterMs === undefined ? undefined : ('manual' as const),
+      ackMode: ackAfterMs === undefined ? this.plan.ackMode : ('manual' as const),
       lane: hasLane ? key : undefined,
       perKey: perKey && { key, ...perKey },
       rateLimit: perSecond && (this.driver === undefined ? 'partner' : { perSecond }),

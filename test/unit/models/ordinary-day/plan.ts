@@ -19,6 +19,8 @@ export interface Plan {
   /** The handler returns instead of throwing when its signal aborts. */
   readonly returnsOnAbort?: boolean;
   readonly singleActive?: boolean;
+  /** Only for days on which no run fails. */
+  readonly ackMode?: 'onDelivery' | 'onArrival';
   /** With manual acks, how long after its return the handler acks. */
   readonly ackAfterMs?: number;
   /** The size of each instance's pool, if the handler has an `inbox` or `version`. */
@@ -30,6 +32,8 @@ export interface Plan {
 
 export type Episode = { readonly atMs: number } & (
   | { readonly type: 'burst'; readonly count: number; readonly keys: number; readonly gapMs: number }
+  // Light traffic, which the rule `prompt` checks.
+  | { readonly type: 'steady'; readonly forMs: number; readonly keys: number; readonly gapMs: number }
   | { readonly type: 'poison' }
   // With `isMixed`, two runs in three take a third of that time.
   | { readonly type: 'slow'; readonly forMs: number; readonly runMs: number; readonly isMixed?: boolean }

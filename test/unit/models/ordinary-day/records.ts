@@ -1,7 +1,18 @@
 import type { ServerStan } from 'nestjs-stan';
 
 export type Rule =
-  'handled' | 'once' | 'idle' | 'health' | 'spacing' | 'log' | 'order' | 'limit' | 'delay' | 'exclusive' | 'loss';
+  | 'handled'
+  | 'once'
+  | 'idle'
+  | 'health'
+  | 'spacing'
+  | 'log'
+  | 'order'
+  | 'limit'
+  | 'delay'
+  | 'exclusive'
+  | 'loss'
+  | 'prompt';
 
 export interface Instance {
   readonly name: string;

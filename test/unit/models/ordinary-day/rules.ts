@@ -5,6 +5,7 @@ import { Coverage } from './coverage.js';
 import { ackWaitMs, getServerAckWaitMs } from './plan.js';
 import { OrderRule } from './order-rule.js';
 import type { Plan } from './plan.js';
+import { PromptRule } from './prompt-rule.js';
 import { getContactMs } from './records.js';
 import type { Event, Instance, Key, Rate, Rule, Run } from './records.js';
 import { Retention } from './retention.js';
@@ -33,6 +34,7 @@ export class Rules {
   readonly coverage = new Coverage();
   readonly retention: Retention;
   readonly starts: StartRules;
+  readonly prompt: PromptRule;
   private readonly order: OrderRule;
   /** An event's id is its sequence. */
   private readonly events = new Map<number, Event>();
@@ -57,6 +59,7 @@ export class Rules {
     const isDropped = (event: Event) => this.retention.isDropped(event);
     const violate = (rule: Rule, text: string) => this.violate(rule, text);
     this.starts = new StartRules(plan, isJetStream, this.instances, this.runs, this.coverage, violate);
+    this.prompt = new PromptRule(plan, this.serverAckWaitMs, this.coverage, violate);
     this.order = new OrderRule(plan, isJetStream, isDropped, this.coverage, violate);
   }
 
@@ -105,6 +108,7 @@ export class Rules {
     this.starts.paused(forMs);
     for (const instance of this.instances) this.order.emptiedLanes(instance);
     this.pauseEndMs = Date.now() + forMs;
+    this.prompt.disturbed(this.pauseEndMs);
   }
 
   lostContact(instance: Instance): void {
@@ -203,6 +207,7 @@ export class Rules {
     this.quietSinceMs = run.startMs;
     this.order.check(run);
     this.starts.check(run);
+    this.prompt.check(run);
     this.runs.add(run);
     if (!this.isJetStream) instance.busyAtMs = run.startMs;
     const unexplained = event.deliveries.filter((delivery) => delivery.instance !== instance || delivery.isDuringPause);
@@ -222,6 +227,7 @@ export class Rules {
     this.runs.delete(run);
     if (instance.state === 'killed') return;
     this.record(`${instance.name} ends ${event.id}${error === undefined ? '' : `: ${error.message}`}`);
+    this.prompt.ended(run, error !== undefined);
     // STAN cannot restart an ack wait, so there the wait for a slot counts too.
     const tookMs = nowMs - (this.isJetStream ? run.startMs : run.deliveredAtMs);
     const { timeoutMs, connections, ackAfterMs = 0, backoffMs } = this.plan;
