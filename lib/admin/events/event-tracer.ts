@@ -10,7 +10,7 @@ import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
-import { getServiceName, isAcked, ownSubscriptions } from '../../core/reports/channel-info.js';
+import { getServiceName, isAcked, isBeforeStart, ownSubscriptions } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '../api/events.js';
