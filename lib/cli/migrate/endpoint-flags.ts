@@ -27,23 +27,11 @@ export async function connectEndpoints<Result>(
   work: (endpoints: Endpoints) => Promise<Result>,
   stop?: AbortSignal,
 ): Promise<Result> {
-  const { user, password, token, creds, to, toCreds, ...others } = flags;
-  const logins = { ...(user !== undefined && { user }), ...(password !== undefined && { password }) };
-  const stan = await toConnectionOptions({
-    ...others,
-    ...logins,
-    driver: 'stan',
-    ...(token !== undefined && { token }),
-    ...(creds !== undefined && { creds }),
-  });
+  const { to, toCreds } = flags;
+  const { stanFlags, jetStreamFlags } = splitFlags(flags);
+  const stan = await toConnectionOptions(stanFlags);
   await readFlagFile('--to-creds', toCreds);
-  // Certificates apply to both servers; credentials apply to one.
-  const jetstream = await toConnectionOptions({
-    ...others,
-    driver: 'jetstream',
-    servers: to,
-    ...(toCreds && { creds: toCreds }),
-  });
+  const jetstream = await toConnectionOptions(jetStreamFlags);
   const { servers, cluster, timeout: timeoutMs } = flags;
   return withEndpoints(
     {
@@ -59,6 +47,21 @@ export async function connectEndpoints<Result>(
     work,
     stop,
   );
+}
+
+/** Certificates apply to both servers; credentials apply to one. */
+export function splitFlags(flags: EndpointFlags): Record<'stanFlags' | 'jetStreamFlags', ConnectionFlags> {
+  const { user, password, token, creds, to, toCreds, ...others } = flags;
+  const login = {
+    ...(user !== undefined && { user }),
+    ...(password !== undefined && { password }),
+    ...(token !== undefined && { token }),
+    ...(creds !== undefined && { creds }),
+  };
+  return {
+    stanFlags: { ...others, ...login, driver: 'stan' },
+    jetStreamFlags: { ...others, driver: 'jetstream', servers: to, ...(toCreds && { creds: toCreds }) },
+  };
 }
 
 /** Returns a signal that aborts with an {@link InterruptedError} on a stop signal. */

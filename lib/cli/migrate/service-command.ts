@@ -8,8 +8,9 @@ import { printLine, printMessage, UsageError } from '../shared/cli-io.js';
 import { printJson } from '../shared/output.js';
 import { Progress } from '../shared/progress.js';
 import type { EndpointFlags } from './endpoint-flags.js';
-import { withInterruptibleEndpoints } from './endpoint-flags.js';
+import { splitFlags, withInterruptibleEndpoints } from './endpoint-flags.js';
 import { closedChannelsNotice } from './format.js';
+import { describeOpenDeadLetters } from './open-dead-letters.js';
 
 export interface ServiceFlags extends EndpointFlags {
   readonly clientId?: string;
@@ -53,6 +54,8 @@ export async function runBack(name: string | undefined, flags: BackFlags, io: Cl
     withInterruptibleEndpoints(flags, io, (endpoints) => moveServiceBack(endpoints, selection, report, options)),
   );
   print(moved, flags, io);
+  for (const line of await describeOpenDeadLetters(moved, splitFlags(flags).jetStreamFlags, io))
+    printLine(flags.json === true ? io.stderr : io.stdout, line);
   if (flags.json !== true) printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with STAN, as before`);
 }
 
@@ -88,7 +91,9 @@ function print(moved: readonly MovedPosition[], { json }: EndpointFlags, io: Cli
   for (const { channel, durableName, lastSent, unacked, dropped, wasDone } of moved) {
     const after = unacked === 0 ? '' : `, starting with ${formatCount(unacked, 'unacked event')}`;
     const gone =
-      dropped === 0 ? '' : `; ${formatNumber(dropped)} more are gone: the channel's limits have dropped them`;
+      dropped === 0
+        ? ''
+        : `; ${formatNumber(dropped)} more are gone: the channel's limits have dropped them, or STAN has lost them`;
     const done = wasDone ? ' (already moved)' : '';
     printLine(
       io.stdout,
