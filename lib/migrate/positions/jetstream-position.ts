@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { systemClock } from '../../core/util/clock.js';
-import { getMinAckFloor } from '../../drivers/jetstream/ack-floor.js';
+import { findAckFloor } from '../../drivers/jetstream/ack-floor.js';
 import { expireAckWait, shortAckWaitTakesMs } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
@@ -127,7 +127,7 @@ export async function readJetStreamPosition(
  * ack floor.
  */
 async function firstUnacked({ api }: JetStreamEndpoint, ref: ConsumerRef, consumer: FoundConsumer): Promise<number> {
-  const from = getMinAckFloor(consumer) + 1;
+  const from = (await findAckFloor(api, await api.streamInfo(ref.stream), ref.channel, consumer)) + 1;
   const { message } = await api.getEvent(ref.stream, { seq: from, next_by_subj: ref.channel });
   return message.seq;
 }
