@@ -1,6 +1,6 @@
 import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
-import { getMinAckFloor } from '../drivers/jetstream/ack-floor.js';
+import { getAckFloor } from '../drivers/jetstream/ack-floor.js';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../stan-monitoring/channel-limits.js';
 import type { ChannelLimits, Clientz } from '../stan-monitoring/index.js';
@@ -13,7 +13,7 @@ import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 import { createLagError } from './endpoints/lag-error.js';
 import { findLiveClients } from './endpoints/live-clients.js';
 import { MigrationError } from './endpoints/migration.error.js';
-import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
+import { assertSameEvents, findMismatch, selectUnconfirmed } from './endpoints/same-events.js';
 import { assertLeader } from './endpoints/same-system.js';
 import { estimateMaxBytes } from './endpoints/stream-size.js';
 import { isOwnClient } from './endpoints/tool-names.js';
@@ -43,12 +43,14 @@ export async function finishMove(endpoints: Endpoints, leaving: readonly string[
   await assertLeader(endpoints.stan);
   const before = await readChannels(endpoints);
   assertAllOpen(before);
-  await assertSameEvents(endpoints, sampleChannels(before));
+  await assertSameEvents(endpoints, selectUnconfirmed(before));
   await assertNoClients(endpoints, leaving);
   await pause(quietMs);
   await readAfterCatchUp(endpoints);
   // Read again: events that arrived during the wait count as traffic.
   const states = await readChannels(endpoints);
+  const mismatch = findMismatch(states);
+  if (mismatch !== undefined) throw mismatch;
   await assertNoTraffic(endpoints, before, states);
   await assertPreflight(endpoints.jetstream, 'finish', { channels: states });
   const store = await endpoints.stan.monitoring.storez();
@@ -179,7 +181,7 @@ async function isReadBeyond(
   for await (const { items, missing } of jetstream.api.listConsumers(name)) {
     // The position of a consumer is unknown while its server is down.
     if (missing.length > 0) return false;
-    for (const consumer of items) readTo = Math.min(readTo, getMinAckFloor(consumer));
+    for (const consumer of items) readTo = Math.min(readTo, getAckFloor(consumer) ?? 0);
   }
   const left = lastSequence - readTo;
   return fits(left, left * (bytes / messages) * sizeMargin);

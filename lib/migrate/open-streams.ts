@@ -19,7 +19,7 @@ import { findCopiedStream, metadataNames, updateCopiedStream, widenWindow } from
 import { findLiveClients } from './endpoints/live-clients.js';
 import { MigrationError } from './endpoints/migration.error.js';
 import { getClosedStreamConfig, getPrivateSubjects } from './endpoints/private-subjects.js';
-import { assertSameEvents, sampleChannels } from './endpoints/same-events.js';
+import { assertSameEvents, findMismatch, selectUnconfirmed } from './endpoints/same-events.js';
 import { assertLeader } from './endpoints/same-system.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
 
@@ -71,7 +71,7 @@ export async function openCaughtUpStreams(
 ): Promise<readonly ChannelState[]> {
   await assertLeader(endpoints.stan);
   const found = await readChannels(endpoints);
-  await assertSameEvents(endpoints, sampleChannels(found));
+  await assertSameEvents(endpoints, selectUnconfirmed(found.filter((state) => !isClosing(state))));
   await assertServicesMoved(endpoints, found, only, leaving);
   if (only !== undefined) await joinExisting(endpoints, only);
   const states = await waitUntilCaughtUp(endpoints, ({ channel }) => only === undefined || channel.name === only);
@@ -171,17 +171,23 @@ async function waitUntilCaughtUp(
     if (states.length === 0) throw new MigrationError('not-copied', 'STAN has no channels', { next: 'migrate plan' });
     return states;
   };
-  // Nothing can be copied to a stream that a killed run left closed. The missing events are forwarded once it is open.
-  const isExempt = ({ stream }: ChannelState): boolean => stream?.stage === 'closing';
-  const { states } = await waitForCatchUp(read, { stallTimeoutMs: copyStallTimeoutMs, isExempt });
-  const lagging = states.find((state) => !isExempt(state) && (state.stream === undefined || state.behind > 0));
+  const { states } = await waitForCatchUp(read, { stallTimeoutMs: copyStallTimeoutMs, isExempt: isClosing });
+  const followed = states.filter((state) => !isClosing(state));
+  const mismatch = findMismatch(followed);
+  if (mismatch !== undefined) throw mismatch;
+  const lagging = followed.find(({ stream, behind }) => stream === undefined || behind > 0);
   if (lagging === undefined) return states;
   const what = lagging.stream === undefined ? 'has not been copied' : `is ${lagging.behind} events behind`;
   throw await createLagError(endpoints.stan, `"${lagging.channel.name}" ${what}`);
 }
 
+/** The copier leaves a stream alone that a killed run left closed. It forwards the missing events once that is open. */
+const isClosing = ({ stream }: ChannelState): boolean => stream?.stage === 'closing';
+
 /** Safe to kill at any point: a rerun continues from the stream's stage. */
-async function openStream(jetstream: JetStreamEndpoint, found: CopiedStream): Promise<void> {
+async function openStream(jetstream: JetStreamEndpoint, stream: CopiedStream): Promise<void> {
+  // An update replaces all metadata, and the copier may have recorded a restart since the streams were listed.
+  const found = (await findCopiedStream(jetstream, stream.channel)) ?? stream;
   const own = getPrivateSubjects(found.channel, found);
   // Fence off all writers: remove the copier's subjects before adding the publishers'. The transform stays until the
   // events queued in the server are stored, since it gives them the channel's subject.

@@ -7,7 +7,7 @@ import { readChannels } from './endpoints/channel-state.js';
 import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
 import type { MigrationError } from './endpoints/migration.error.js';
 import { getMaxPayload } from './endpoints/native-client.js';
-import { getEventMismatchWarnings } from './endpoints/same-events.js';
+import { findMismatch, markDiverged } from './endpoints/same-events.js';
 import { isOwnClient, createProbeClientId } from './endpoints/tool-names.js';
 import { inFlightWarnings } from './positions/in-flight-warnings.js';
 import { listServices, readSubscriptions } from './positions/list-services.js';
@@ -59,7 +59,8 @@ async function forbiddenError({ stan, jetstream }: Endpoints): Promise<Migration
 }
 
 async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<MovePlan> {
-  const channels = await readChannels(endpoints);
+  const channels = await markDiverged(endpoints, await readChannels(endpoints));
+  const mismatch = findMismatch(channels);
   const { replicas, maxBytes } = completeNewStreams(endpoints.jetstream, channels, streams);
   const { services, readers } = await listServices(endpoints);
   const store = await endpoints.stan.monitoring.storez();
@@ -72,7 +73,7 @@ async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<Mov
     services,
     readers,
     warnings: [
-      ...(await getEventMismatchWarnings(endpoints, channels)),
+      ...(mismatch === undefined ? [] : [mismatch.message]),
       ...failures.map(({ step, text }) => `migrate ${step} would fail: ${text}`),
       ...(await inFlightWarnings(endpoints.jetstream, { services, channels, replicas })),
       ...payloadWarnings(maxPayload, endpoints.jetstream),

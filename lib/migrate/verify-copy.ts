@@ -1,6 +1,7 @@
 import { headersName } from '../drivers/jetstream/nats-headers.js';
 import type { Driver, DriverMessage } from '../core/driver/driver.js';
 import { readEvents, ReadError } from '../drivers/shared/read-events.js';
+import { findForwarder } from './endpoints/channel-state.js';
 import type { ChannelState } from './endpoints/channel-state.js';
 import { readAfterCatchUp } from './endpoints/catch-up.js';
 import type { CopiedStream } from './endpoints/copied-stream.js';
@@ -9,6 +10,7 @@ import { computeMaxInFlight } from './endpoints/in-flight.js';
 import { MigrationError } from './endpoints/migration.error.js';
 import { forwardedSequence, readStream } from './endpoints/read-stream.js';
 import type { StreamEvent } from './endpoints/read-stream.js';
+import { findMismatch, markDiverged } from './endpoints/same-events.js';
 import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 
 export interface VerifiedChannel {
@@ -32,11 +34,17 @@ const maxShown = 20;
 /**
  * Compares the content of every event still on STAN with its copy. Copied events are matched by sequence, forwarded
  * ones by id. JetStream may also hold events that STAN has dropped.
+ * @throws MigrationError if STAN has lost copied events, and the copier has not recorded that
  */
 export async function verifyCopy(endpoints: Endpoints, onChannel: (channel: VerifiedChannel) => void): Promise<void> {
   const driver = await endpoints.stan.open('nestjs-stan-migrate-verify');
   try {
-    for (const state of await readAfterCatchUp(endpoints)) onChannel(await verifyChannel(endpoints, driver, state));
+    for (const state of await markDiverged(endpoints, await readAfterCatchUp(endpoints))) {
+      const verified = await verifyChannel(endpoints, driver, state);
+      const mismatch = findMismatch([state]);
+      if (mismatch !== undefined && verified.missingCount + verified.differentCount === 0) throw mismatch;
+      onChannel(verified);
+    }
   } finally {
     await driver.close();
   }
@@ -65,9 +73,11 @@ async function verifyChannel(
   if (stream === undefined)
     throw new MigrationError('not-copied', `"${name}" has not been copied`, { next: 'migrate copy' });
   const copies = new CopyReader(jetstream, stream, first);
+  // Without the forwarder's durable, any forwarded events are from before STAN lost the channel.
+  const lastSent = findForwarder(channel) === undefined ? (stream.copiedTo ?? last) : last;
   let equal = 0;
   await readStan(driver, { subject: name, first, last, maxInFlight: computeMaxInFlight(channel, 1) }, async (event) => {
-    const copy = await copies.find(event.sequence);
+    const copy = event.sequence <= lastSent ? await copies.find(event.sequence) : undefined;
     if (copy === undefined) missing.add(event.sequence);
     else if (isEqual(event, copy)) equal += 1;
     else different.add(event.sequence);

@@ -9,7 +9,7 @@ import { allChannels, describeProblem, requestProblems } from '../../migrate/end
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import { noCopier } from '../../migrate/endpoints/lag-error.js';
 import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
-import { getEventMismatchWarnings } from '../../migrate/endpoints/same-events.js';
+import { findMismatch, markDiverged } from '../../migrate/endpoints/same-events.js';
 import { listServices } from '../../migrate/positions/list-services.js';
 import type { Service } from '../../migrate/positions/service.js';
 import type { CliIo } from '../shared/cli-io.js';
@@ -37,15 +37,15 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
     const channels =
       flags.wait === true
         ? await waitUntilCaughtUp(endpoints, io)
-        : await readAfterCatchUp(endpoints, { timeoutMs: graceMs, isExempt: isStuck });
+        : await markDiverged(endpoints, await readAfterCatchUp(endpoints, { timeoutMs: graceMs, isExempt: isStuck }));
     const { services, readers } = await listServices(endpoints);
     const isRunning = await isCopierRunning(endpoints.stan);
     const problems = isRunning ? await readProblems(endpoints, channels) : [];
     if (flags.json === true) printJson(io, { ...toJson(channels, services), readers, problems });
     else {
       printStatus(channels, services, io);
-      for (const warning of await getEventMismatchWarnings(endpoints, channels))
-        printLine(io.stdout, `warning: ${warning}`);
+      const mismatch = findMismatch(channels);
+      if (mismatch !== undefined) printLine(io.stdout, `warning: ${mismatch.message}`);
       const opened = new Set(channels.filter(isOpen).map(({ channel }) => channel.name));
       for (const { clientId, channel } of readers) {
         const what = opened.has(channel)
@@ -75,15 +75,18 @@ async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<Chann
   const options = { stallTimeoutMs: lineEveryMs, timeoutMs: lineEveryMs, isExempt: isStuck };
   for (let printedAt = io.now().getTime(); ;) {
     const result = await waitForCatchUp(() => readChannels(endpoints), options).catch(ignoreUnavailable);
-    if (result?.outcome === 'caughtUp') return result.states;
+    const states = result && (await markDiverged(endpoints, result.states).catch(ignoreUnavailable));
+    const mismatch = findMismatch(states?.filter((state) => !isStuck(state)) ?? []);
+    if (result?.outcome === 'caughtUp' && states !== undefined && mismatch === undefined) return states;
     if (io.now().getTime() - printedAt >= lineEveryMs) {
       printedAt = io.now().getTime();
-      const behind = result?.states.reduce((sum, state) => sum + state.behind, 0);
+      const behind = states?.reduce((sum, state) => sum + state.behind, 0);
       const copier = (await isCopierRunning(endpoints.stan)) ? '' : `; ${noCopier}`;
       printMessage(
         io.stderr,
         behind === undefined ? 'JetStream does not respond' : `${formatNumber(behind)} events behind${copier}`,
       );
+      if (mismatch !== undefined) printMessage(io.stderr, mismatch.message);
       for (const problem of (await requestProblems(endpoints.stan)) ?? [])
         printMessage(io.stderr, describeProblem(problem));
     }
@@ -103,13 +106,7 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
     channels.map((state) => [
       state.channel.name,
       formatNumber(state.channel.last_seq),
-      state.isTaken
-        ? 'not a copy'
-        : state.stream === undefined
-          ? 'none'
-          : state.behind === 0
-            ? 'equal'
-            : `${formatNumber(state.behind)} behind`,
+      describeCopy(state),
       state.stream?.stage ?? '',
     ]),
   );
@@ -125,6 +122,14 @@ function printStatus(channels: readonly ChannelState[], services: readonly Servi
       ]),
     );
   }
+}
+
+function describeCopy({ channel, stream, isTaken, isDiverged, behind }: ChannelState): string {
+  if (isTaken) return 'not a copy';
+  if (stream === undefined) return 'none';
+  if (isDiverged) return 'diverged';
+  if (behind > 0) return `${formatNumber(behind)} behind`;
+  return stream.stage === 'finished' && (stream.copiedTo ?? 0) > channel.last_seq ? 'ahead' : 'equal';
 }
 
 const locationLabels = { stan: 'on STAN', moving: 'partly moved', moved: 'moved' } as const;

@@ -8,7 +8,8 @@ import type { NextCommand } from '../../migrate/endpoints/migration.error.js';
 import type { NextSteps } from './next-steps.js';
 import { afterFinish, getLocation } from './format.js';
 
-export const isCaughtUp = ({ stream, behind }: ChannelState): boolean => stream !== undefined && behind === 0;
+export const isCaughtUp = ({ stream, behind, isDiverged }: ChannelState): boolean =>
+  stream !== undefined && behind === 0 && !isDiverged;
 
 export const isOpen = ({ stream }: ChannelState): boolean => stream?.stage === 'open' || stream?.stage === 'finished';
 

@@ -2,8 +2,10 @@ import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import { Backoff } from '../../core/util/backoff.js';
 import { nsPerMs, pauseFor, systemClock } from '../../core/util/clock.js';
 import { messageIdName } from '../../drivers/jetstream/nats-headers.js';
+import { ReadError } from '../../drivers/shared/read-events.js';
 import type { Channelz } from '../../stan-monitoring/index.js';
 import { findForwarder } from '../endpoints/channel-state.js';
+import { getLastCopied } from '../endpoints/copied-stream.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { MigrationError } from '../endpoints/migration.error.js';
@@ -43,6 +45,7 @@ export interface ChannelCopyOptions {
 /** A channel that is this many events behind needs a catch-up slot. */
 const largeBacklog = 1_000;
 const inFlightToCluster = 16;
+const disconnectedDelayMs = 500;
 const retryDelays = { delayMs: 50, maxDelayMs: 5_000, jitter: 0.2 };
 
 /**
@@ -66,8 +69,9 @@ export class ChannelCopy {
   private releaseSlot: (() => void) | undefined;
   /** The redelivered events that the stream already has, if this run had to look them up. */
   private forwarded: Forwarded | undefined;
-  /** Whether this session's STAN server is confirmed to have the events that were copied. */
-  private isSameStan = false;
+  private sessionCount = 1;
+  /** The last session in which the stream's numbering was confirmed to match the channel. */
+  private confirmedSession = 0;
   /** Consecutive polls at which the copy had every event of the previous poll. */
   private keptUpPolls = -1;
 
@@ -100,7 +104,13 @@ export class ChannelCopy {
         await writer.untilConnected(signal);
         if (isStopped()) return;
         const stream = await openClosedStream(endpoints, wanted);
-        if (await this.handleStanRestart(stream)) continue;
+        if (this.confirmedSession !== this.sessionCount && stream.stage !== 'closing') {
+          const session = this.sessionCount;
+          await this.handleStanRestart(stream);
+          this.confirmedSession = session;
+          this.problem = undefined;
+          continue;
+        }
         this.stage = stream.stage;
         const end = await this.runOnce(stream);
         this.forwarded = end.type === 'old' ? await this.readForwarded(stream, end.event) : undefined;
@@ -114,9 +124,9 @@ export class ChannelCopy {
     }
   }
 
-  /** The next session may be with a server that has lost its events. */
-  sessionLost(): void {
-    this.isSameStan = false;
+  /** Called when a session ends or begins, since the next one may be with a server that has lost its events. */
+  sessionChanged(): void {
+    this.sessionCount += 1;
   }
 
   /** Updates the channel's state from monitoring. */
@@ -132,40 +142,45 @@ export class ChannelCopy {
     this.run?.end({ type: 'stopped' });
   }
 
-  /**
-   * Detects that STAN has restarted its sequences at 1, and continues after the stream's last event. Returns true if
-   * the numbering changed.
-   */
-  private async handleStanRestart(stream: CopiedStream): Promise<boolean> {
-    const { endpoints, driver, clock, report } = this.options;
-    const { stage, numbering, lastSequence } = stream;
-    const last = stream.copiedTo ?? numbering.toStan(lastSequence + 1) - 1;
-    if (this.isSameStan || stage === 'closing') return false;
-    if (last <= 0) {
-      this.isSameStan = true;
-      // The forwarder's durable is the only evidence. Without it nothing was forwarded from this server, so new ids are
-      // harmless.
-      const channel =
-        stage === 'open' && (await endpoints.stan.monitoring.channelz(this.channel, { subscriptions: true }));
-      if (typeof channel !== 'object' || findForwarder(channel) !== undefined) return false;
-      await restartNumbering(endpoints.jetstream, stream, 1);
-      return true;
-    }
-    const first = await findRestart({ jetstream: endpoints.jetstream, driver, clock }, stream, last);
-    this.isSameStan = first === undefined;
-    if (first === undefined) return false;
-    report(`STAN has lost events of "${this.channel}" and restarted its sequences at ${first}: the copy continues`);
+  /** Detects that STAN has restarted its sequences, and continues after the stream's last event. */
+  private async handleStanRestart(stream: CopiedStream): Promise<void> {
+    const { endpoints, report } = this.options;
+    const last = getLastCopied(stream);
+    const first = last > 0 ? await findRestart(this.options, stream, last) : await this.findForwardingRestart(stream);
+    if (first === undefined) return;
     await restartNumbering(endpoints.jetstream, stream, first);
-    return true;
+    this.copiedTo = first - 1;
+    this.forwarded = undefined;
+    if (last > 0)
+      report(`STAN has lost events of "${this.channel}" and restarted its sequences at ${first}: the copy continues`);
+  }
+
+  /**
+   * Without a copied event, the forwarder's durable is the only evidence. If it is missing, nothing was forwarded from
+   * this server, so new ids are harmless.
+   */
+  private async findForwardingRestart({ copiedTo }: CopiedStream): Promise<1 | undefined> {
+    const { endpoints, driver } = this.options;
+    if (copiedTo === undefined) return undefined;
+    const read = (): Promise<Channelz | undefined> =>
+      endpoints.stan.monitoring.channelz(this.channel, { subscriptions: true });
+    let channel = await read();
+    if (channel === undefined) {
+      // A standby does not know the channel even after this.
+      await driver.ensureChannel(this.channel);
+      channel = await read();
+    }
+    if (channel === undefined)
+      throw new ReadError('the monitored server does not know the channel; check that --monitoring lists all servers');
+    return findForwarder(channel) === undefined ? 1 : undefined;
   }
 
   private async runOnce(stream: CopiedStream): Promise<RunEnd> {
-    if (stream.stage === 'closing') {
-      await pauseFor(systemClock, retryDelays.delayMs, this.options.signal).catch(() => undefined);
-      return { type: 'stopped' };
-    }
+    if (stream.stage === 'closing') return this.skipRun();
     const run = stream.stage === 'copying' ? this.copyExactly(stream) : this.forward(stream);
     if (this.lastOnStan - this.copiedTo > largeBacklog) this.releaseSlot = await this.options.acquireSlot();
+    // A subscribe request would wait for the next session, whose server may have other events.
+    if (this.confirmedSession !== this.sessionCount || !this.options.driver.isReady()) return this.skipRun();
     this.run = run;
     const stop = (): void => run.end({ type: 'stopped' });
     this.options.signal.addEventListener('abort', stop);
@@ -176,6 +191,16 @@ export class ChannelCopy {
       this.options.signal.removeEventListener('abort', stop);
       this.freeSlot();
     }
+  }
+
+  private async skipRun(): Promise<RunEnd> {
+    this.freeSlot();
+    await pauseFor(
+      systemClock,
+      this.options.driver.isReady() ? retryDelays.delayMs : disconnectedDelayMs,
+      this.options.signal,
+    ).catch(() => undefined);
+    return { type: 'stopped' };
   }
 
   private freeSlot(): void {

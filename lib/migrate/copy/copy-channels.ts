@@ -85,7 +85,8 @@ class Copier {
       this.progress().problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })),
     );
     driver.on((event) => {
-      if (event.type === 'sessionLost') for (const copy of this.copies.values()) copy.sessionLost();
+      if (event.type === 'sessionLost' || event.type === 'sessionRestored')
+        for (const copy of this.copies.values()) copy.sessionChanged();
       if (event.type !== 'gaveUp') return;
       this.gaveUpWith = event.error;
       this.stopped.abort();

@@ -1,14 +1,16 @@
 import type { Driver } from '../../core/driver/driver.js';
+import { ReadError } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
-import { readFirst, readTimestamp } from '../endpoints/first-event.js';
-import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
+import { isReplaced, readFirst, readTimestamp } from '../endpoints/first-event.js';
+import type { Endpoints } from '../endpoints/endpoints.js';
+import { isLeader } from '../endpoints/same-system.js';
 import type { StanClock } from '../endpoints/stan-clock.js';
 
 /** Covers the time between the requests. */
 const marginMs = 1_000;
 
 interface Sources {
-  readonly jetstream: JetStreamEndpoint;
+  readonly endpoints: Endpoints;
   readonly driver: Driver;
   readonly clock: StanClock;
 }
@@ -18,24 +20,48 @@ interface Sources {
  * disk.
  * @param last - the STAN sequence of the last copied event
  * @returns the sequence of the first event since the restart; `undefined` if there was no restart
+ * @throws ReadError if the evidence is incomplete, so that the caller has to try again
  */
-export async function findRestart(
-  { jetstream, driver, clock }: Sources,
+export async function findRestart(sources: Sources, stream: CopiedStream, last: number): Promise<number | undefined> {
+  const { endpoints, driver } = sources;
+  const { monitoring } = endpoints.stan;
+  // Subscribing recreates a lost channel. It also waits for a new leader, whose counters are old until it serves.
+  const found = await readFirst(driver, stream.channel, { sequence: last });
+  if (found !== undefined)
+    return (await isReplaced(endpoints, stream, { sequence: last, found }))
+      ? findFirstNew(sources, stream, last)
+      : undefined;
+  const isCurrent = isLeader(await monitoring.serverz());
+  const channel = await monitoring.channelz(stream.channel);
+  // A channel keeps its last sequence when all its events expire.
+  if (channel?.msgs === 0 && channel.last_seq >= last) return undefined;
+  const lastSequence = isCurrent
+    ? channel?.last_seq
+    : (await readFirst(driver, stream.channel, 'lastReceived'))?.sequence;
+  if (!(await isReplaced(endpoints, stream, { sequence: last, found, lastSequence }))) throw createUnconfirmedError();
+  return isCurrent && channel?.msgs === 0 ? channel.last_seq + 1 : findFirstNew(sources, stream, last);
+}
+
+/** A server that was restored from a backup still has the first part of the copy. */
+async function findFirstNew(
+  { endpoints, driver, clock }: Sources,
   stream: CopiedStream,
   last: number,
-): Promise<number | undefined> {
-  const timestampNs = await readTimestamp(jetstream, stream, stream.numbering.toStream(last));
-  if (timestampNs === undefined) {
-    // The event has expired or has no timestamp header, so only a lower last sequence reveals a restart.
-    const highest = await readFirst(driver, stream.channel, 'lastReceived');
-    if (highest === undefined || highest.sequence >= last) return undefined;
-    return (await readFirst(driver, stream.channel, 'first'))?.sequence;
-  }
-  const same = await readFirst(driver, stream.channel, { sequence: last });
-  if (same?.timestampNs === timestampNs || (same !== undefined && same.sequence > last)) return undefined;
+): Promise<number> {
+  const timestampNs = await readTimestamp(endpoints.jetstream, stream, stream.numbering.toStream(last));
+  const oldest = await readFirst(driver, stream.channel, 'first');
+  if (oldest === undefined) throw createUnconfirmedError();
+  if (timestampNs === undefined || (await isReplaced(endpoints, stream, { sequence: oldest.sequence, found: oldest })))
+    return oldest.sequence;
   const newest = await readFirst(driver, stream.channel, 'lastReceived');
-  if (newest === undefined || (same === undefined && newest.sequence >= last)) return undefined;
+  if (newest !== undefined && newest.timestampNs <= timestampNs) return newest.sequence + 1;
   const agoMs = Math.ceil(clock.getAgeMs({ timestampNs }) + marginMs);
   const next = await readFirst(driver, stream.channel, { agoMs }, (event) => event.timestampNs > timestampNs);
-  return next?.sequence ?? newest.sequence + 1;
+  if (next === undefined) throw createUnconfirmedError();
+  return next.sequence;
 }
+
+const createUnconfirmedError = (): Error =>
+  new ReadError(
+    'STAN has sent no event to compare with the copy; if this persists, check that --monitoring lists all of its servers',
+  );

@@ -62,7 +62,8 @@ export async function waitForCatchUp(
         .filter((state) => !isExempt(state))
         .reduce((sum, state) => {
           const newer = Math.max(0, state.channel.last_seq - (targets.get(state.channel.name) ?? 0));
-          return sum + Math.max(0, state.behind - newer) + (state.stream !== undefined && isReady(state) ? 0 : 1);
+          const isSetUp = state.stream !== undefined && !state.isDiverged && isReady(state);
+          return sum + Math.max(0, state.behind - newer) + (isSetUp ? 0 : 1);
         }, 0);
 
     const backlog = countRemaining();
@@ -92,6 +93,7 @@ export async function readAfterCatchUp(
   options: Pick<CatchUpOptions, 'timeoutMs' | 'isExempt'> = {},
 ): Promise<ChannelState[]> {
   const states = await readChannels(endpoints);
-  if (states.every(({ behind }) => behind === 0) || !(await isCopierRunning(endpoints.stan))) return states;
+  if (states.every(({ behind, isDiverged }) => behind === 0 && !isDiverged) || !(await isCopierRunning(endpoints.stan)))
+    return states;
   return (await waitForCatchUp(() => readChannels(endpoints), { stallTimeoutMs: maxLagMs, ...options })).states;
 }

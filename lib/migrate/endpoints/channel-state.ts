@@ -2,12 +2,14 @@ import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
 import type { Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
-import { listStreams } from './copied-stream.js';
-import type { Endpoints } from './endpoints.js';
+import { getLastCopied, listStreams } from './copied-stream.js';
+import type { Endpoints, StanEndpoint } from './endpoints.js';
+import { isLeader, readActiveServer } from './same-system.js';
 import { copierClientId, forwarderDurable } from './tool-names.js';
 
 /** A STAN channel and the state of its copy. */
 export interface ChannelState {
+  /** Empty if STAN has lost the channel. */
   readonly channel: Channelz;
   /** `undefined` if it has not been copied yet. */
   readonly stream: CopiedStream | undefined;
@@ -20,24 +22,65 @@ export interface ChannelState {
   readonly owner: string | undefined;
   /** Events that STAN had when it was queried and that JetStream does not have. */
   readonly behind: number;
+  /**
+   * True if STAN has lost copied events and the copier has not recorded that yet, so no sequence can be mapped. The
+   * counters show this only while the copy is ahead; `markDiverged()` also compares events.
+   */
+  readonly isDiverged: boolean;
 }
 
 /**
- * Reads every channel and the progress of its copy. STAN is queried first, so events published in between do not count
- * as lag.
+ * Reads every channel, including those that STAN has lost, and the progress of its copy. STAN is queried first, so
+ * events published in between do not count as lag.
  */
 export async function readChannels({ stan, jetstream }: Endpoints): Promise<ChannelState[]> {
-  const channels: Channelz[] = [];
-  for await (const channel of stan.monitoring.channels()) channels.push(channel);
+  const server = await readActiveServer(stan);
+  const channels = await listChannels(stan);
   const { copies, others } = await listStreams(jetstream);
+  // Beside other channels, a finished stream may be from the migration of another system with this cluster id.
+  const own = [...copies.values()].filter(
+    ({ channel, cluster, stage }) =>
+      cluster === stan.clusterId && (stage !== 'finished' || channels.has(channel) || channels.size === 0),
+  );
+  const suspected = isLeader(server) ? own.filter((stream) => isAhead(stream, channels.get(stream.channel))) : [];
+  // The copy of a busy channel is ahead of any list that was read before it.
+  const current = suspected.length === 0 ? channels : await listChannels(stan);
+  const diverged = new Set(suspected.filter((stream) => isAhead(stream, current.get(stream.channel))));
+  for (const { channel: name } of own) if (!channels.has(name)) channels.set(name, createEmptyChannel(name));
   const names = new Set(others.map(({ name }) => name));
   const getOwner = createOwnerLookup(others);
-  return channels.map((channel) => {
+  return [...channels.values()].map((channel) => {
     const stream = copies.get(channel.name);
     const isTaken = stream === undefined && names.has(toStreamName(channel.name));
     const owner = isTaken ? undefined : getOwner(channel.name);
-    return { channel, stream, isTaken, owner, behind: computeLag(channel, stream) };
+    const state = { channel, stream, isTaken, owner, behind: computeLag(channel, stream), isDiverged: false };
+    return stream !== undefined && diverged.has(stream) ? toDiverged(state) : state;
   });
+}
+
+export const toDiverged = (state: ChannelState): ChannelState => ({
+  ...state,
+  behind: state.channel.msgs,
+  isDiverged: true,
+});
+
+/**
+ * Whether a copy has passed the end of its channel, which keeps its last sequence even when all events expire. After
+ * `migrate finish` that matters only if the channel has had new events.
+ */
+export function isAhead(stream: CopiedStream, channel: Channelz | undefined): boolean {
+  const last = channel?.last_seq ?? 0;
+  return getLastCopied(stream) > last && (stream.stage !== 'finished' || last > 0);
+}
+
+async function listChannels({ monitoring }: StanEndpoint): Promise<Map<string, Channelz>> {
+  const channels = new Map<string, Channelz>();
+  for await (const channel of monitoring.channels()) channels.set(channel.name, channel);
+  return channels;
+}
+
+function createEmptyChannel(name: string): Channelz {
+  return { name, msgs: 0, bytes: 0, first_seq: 0, last_seq: 0, subs_count: 0 };
 }
 
 /** There may be thousands of channels and streams, but few wildcard subjects. */

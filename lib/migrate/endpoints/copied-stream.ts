@@ -57,6 +57,7 @@ export interface CopiedStream {
   readonly numbering: Numbering;
   readonly messages: number;
   readonly bytes: number;
+  readonly consumerCount: number;
   readonly config: StreamConfig;
 }
 
@@ -75,6 +76,7 @@ interface StreamInfo {
     readonly last_seq: number;
     readonly messages: number;
     readonly bytes: number;
+    readonly consumer_count: number;
   };
 }
 
@@ -90,12 +92,13 @@ export async function findCopiedStream(
 /** Lists all streams: the copies by channel, and the others. */
 export async function listStreams(
   jetstream: JetStreamEndpoint,
+  { skipsOffline = false }: { readonly skipsOffline?: boolean } = {},
 ): Promise<{ readonly copies: Map<string, CopiedStream>; readonly others: readonly StreamConfig[] }> {
   const copies = new Map<string, CopiedStream>();
   const others: StreamConfig[] = [];
   for await (const { items, missing } of jetstream.api.listStreams()) {
     // A stream whose server is down must not be mistaken for a missing one.
-    if (missing.length > 0) throw new JetStreamApiError(`no leader for ${missing.join(', ')}`, 503);
+    if (missing.length > 0 && !skipsOffline) throw new JetStreamApiError(`no leader for ${missing.join(', ')}`, 503);
     for (const info of items as unknown as readonly StreamInfo[]) {
       const channel = info.config.metadata?.[metadataNames.channel];
       if (channel === undefined) others.push(info.config);
@@ -129,6 +132,10 @@ export async function widenWindow(jetstream: JetStreamEndpoint, stream: CopiedSt
   }
 }
 
+/** The STAN sequence of the last event that was copied rather than forwarded; 0 if STAN has had none since it restarted. */
+export const getLastCopied = ({ copiedTo, numbering, lastSequence }: CopiedStream): number =>
+  copiedTo ?? numbering.toStanPosition(lastSequence);
+
 /** Whether the stream still has the `--max-bytes` of `migrate copy`. */
 export const hasCopyLimits = ({ config }: CopiedStream): boolean => config.metadata?.[metadataNames.limits] === 'copy';
 
@@ -155,6 +162,7 @@ export function toCopiedStream(channel: string, { config, state }: StreamInfo): 
     lastSequence: state.last_seq,
     messages: state.messages,
     bytes: state.bytes,
+    consumerCount: state.consumer_count,
     copiedTo: copiedTo === undefined ? undefined : Number(copiedTo),
     numbering: Numbering.parse(metadata[metadataNames.numbering]),
   };

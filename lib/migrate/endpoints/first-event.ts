@@ -1,13 +1,16 @@
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
+import { compareChannel } from '../../core/driver/same-channel.js';
 import type { StartAt } from '../../core/options/subscription.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { decodeHeaders, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import { timestampName } from '../../drivers/jetstream/nats-headers.js';
 import { readEvents } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from './copied-stream.js';
-import type { JetStreamEndpoint } from './endpoints.js';
+import type { Endpoints, JetStreamEndpoint } from './endpoints.js';
 
 /** STAN does not signal that there are no events, so a timeout has to. */
 const silenceMs = 1_000;
+const clockDriftMs = 1_000;
 
 /**
  * Reads the STAN timestamp of a copied event in nanoseconds; `undefined` if the event or its timestamp header is
@@ -24,6 +27,47 @@ export async function readTimestamp(
   const found =
     event === undefined ? undefined : new RegExp(`^${timestampName}: (\\d+)`, 'm').exec(decodeHeaders(event))?.[1];
   return found === undefined ? undefined : Number(found);
+}
+
+/** A read from a STAN sequence that has been copied. */
+interface Probe {
+  readonly sequence: number;
+  /** The first event that arrived. */
+  readonly found: DriverMessage | undefined;
+  /** The channel's last sequence, which decides if no event arrived. */
+  readonly lastSequence?: number | undefined;
+}
+
+/** Whether a read proves that the channel is not the one that was copied. */
+export async function isReplaced(
+  endpoints: Endpoints,
+  stream: CopiedStream,
+  { sequence, found, lastSequence }: Probe,
+): Promise<boolean> {
+  const timestampNs = await readTimestamp(endpoints.jetstream, stream, stream.numbering.toStream(sequence));
+  if (timestampNs === undefined && found?.sequence === sequence)
+    return isNewerThanExpiredCopy(endpoints, stream, found);
+  return compareChannel({ sequence, timestampNs: timestampNs ?? 0 }, found, lastSequence) === 'replaced';
+}
+
+/** An expired copy was written before all events that the stream still has. Each age is on its own server's clock. */
+async function isNewerThanExpiredCopy(
+  { stan, jetstream }: Endpoints,
+  stream: CopiedStream,
+  event: DriverMessage,
+): Promise<boolean> {
+  const sequence = stream.numbering.toStream(event.sequence);
+  if (sequence >= stream.firstSequence || Number(stream.config['max_age']) === 0) return false;
+  const { ts, created, state } = await jetstream.request<StreamTimes>(`STREAM.INFO.${stream.name}`);
+  const copiedByMs = Math.max(Date.parse(created), Date.parse(state.messages > 0 ? state.first_ts : state.last_ts));
+  const ageMs = Date.parse((await stan.monitoring.serverz()).now) - event.timestampNs / nsPerMs;
+  return ageMs + clockDriftMs < Date.parse(ts) - copiedByMs;
+}
+
+interface StreamTimes {
+  readonly ts: string;
+  readonly created: string;
+  readonly state: { readonly messages: number; readonly first_ts: string; readonly last_ts: string };
 }
 
 /** Reads the first matching STAN event from `startAt`, if there is one. */

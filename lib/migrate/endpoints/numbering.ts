@@ -23,10 +23,15 @@ export class Numbering {
 
   /** Returns 0 for an event that STAN has lost. */
   toStan(streamSequence: number): number {
+    const sequence = this.toStanPosition(streamSequence);
+    return this.toStream(sequence) === streamSequence ? sequence : 0;
+  }
+
+  /** The STAN sequence of the last event up to `streamSequence` that STAN has not lost; 0 if there is none. */
+  toStanPosition(streamSequence: number): number {
     const index = this.shifts.findLastIndex(({ from, by }) => streamSequence >= from + by);
     const sequence = streamSequence - (this.shifts[index]?.by ?? 0);
-    const next = this.shifts[index + 1];
-    return next !== undefined && sequence >= next.from ? 0 : sequence;
+    return Math.min(sequence, ...this.shifts.slice(index + 1).map(({ from }) => from - 1));
   }
 
   /** Maps STAN sequence `from` to `streamSequence`, and later events accordingly. */

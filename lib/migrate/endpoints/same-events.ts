@@ -1,13 +1,17 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Driver } from '../../core/driver/driver.js';
+import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
+import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
+import type { Channelz } from '../../stan-monitoring/index.js';
+import { isAhead, toDiverged } from './channel-state.js';
 import type { ChannelState } from './channel-state.js';
-import { findCopiedStream } from './copied-stream.js';
+import { findCopiedStream, getLastCopied } from './copied-stream.js';
 import type { CopiedStream } from './copied-stream.js';
-import type { JetStreamEndpoint, Endpoints } from './endpoints.js';
-import { readFirst, readTimestamp } from './first-event.js';
+import type { Endpoints } from './endpoints.js';
+import { isReplaced, readFirst, readTimestamp } from './first-event.js';
 import { MigrationError } from './migration.error.js';
-import { createProbeClientId } from './tool-names.js';
+import { copierClientId, createProbeClientId } from './tool-names.js';
 
 /** How long the copier may take to detect that STAN was restarted without its events. */
 const restartDetectionMs = 5_000;
@@ -16,12 +20,19 @@ const lookupConcurrency = 8;
 /** A different system differs in all channels, so a few are enough. */
 const sampleSize = 3;
 
-/** Picks the channels that {@link assertSameEvents} compares. */
-export const sampleChannels = (states: readonly ChannelState[]): string[] =>
-  states
-    .filter(({ channel, stream }) => stream !== undefined && channel.msgs > 0)
-    .slice(0, sampleSize)
+const hasEvents = ({ channel, stream }: ChannelState): boolean => stream !== undefined && channel.msgs > 0;
+
+/** The copier compares a channel before it follows it. Its probes have a window of one event. */
+const isFollowed = ({ channel: { subscriptions = [] } }: ChannelState): boolean =>
+  subscriptions.some(({ client_id: clientId, max_inflight: window }) => clientId === copierClientId && window > 1);
+
+/** Picks the channels to compare: a sample, and all that the copier has not compared on this server. */
+export function selectUnconfirmed(states: readonly ChannelState[]): string[] {
+  const sample = states.filter(hasEvents).slice(0, sampleSize);
+  return states
+    .filter((state) => state.isDiverged || sample.includes(state) || (hasEvents(state) && !isFollowed(state)))
     .map(({ channel }) => channel.name);
+}
 
 /**
  * Checks that STAN has the events that were copied. Another system, such as staging, may have the same cluster id and
@@ -38,28 +49,36 @@ export async function assertSameEvents(endpoints: Endpoints, channels: readonly 
   }
 }
 
-/** The same check as warnings, for read-only commands. */
-export async function getEventMismatchWarnings(
-  endpoints: Endpoints,
-  states: readonly ChannelState[],
-): Promise<string[]> {
+/** The same check for read-only commands, which marks the channels instead of waiting for the copier. */
+export async function markDiverged(endpoints: Endpoints, states: readonly ChannelState[]): Promise<ChannelState[]> {
+  const selected = new Set(selectUnconfirmed(states));
+  if (selected.size === 0) return [...states];
+  const session = await endpoints.stan.open(createProbeClientId());
   try {
-    await assertSameEvents(endpoints, sampleChannels(states));
-  } catch (error) {
-    if (error instanceof MigrationError) return [error.message];
-    throw error;
+    return await inParallel(states, lookupConcurrency, async (state) => {
+      const { channel, stream, isDiverged } = state;
+      if (isDiverged || stream === undefined || !selected.has(channel.name)) return state;
+      return (await hasOtherEvents(endpoints, session, stream, channel)) ? toDiverged(state) : state;
+    });
+  } finally {
+    await session.close();
   }
-  return [];
 }
 
-async function waitUntilSame({ stan, jetstream }: Endpoints, session: Driver, name: string): Promise<void> {
+/** The error for the first diverged channel, if there is one. */
+export function findMismatch(states: readonly ChannelState[]): MigrationError | undefined {
+  const found = states.find(({ isDiverged }) => isDiverged);
+  return found === undefined ? undefined : createMismatchError(found.channel.name);
+}
+
+async function waitUntilSame(endpoints: Endpoints, session: Driver, name: string): Promise<void> {
   const deadline = Date.now() + restartDetectionMs;
   for (;;) {
-    const [channel, stream] = [await stan.monitoring.channelz(name), await findCopiedStream(jetstream, name)];
-    if (channel === undefined || stream === undefined) return;
-    const { numbering, lastSequence, copiedTo = numbering.toStan(lastSequence) } = stream;
-    const last = Math.min(copiedTo, channel.last_seq);
-    if (last < channel.first_seq || (await isSame(jetstream, session, stream, last))) return;
+    // Read in this order, a sound copy is never ahead.
+    const stream = await findCopiedStream(endpoints.jetstream, name);
+    const channel = await endpoints.stan.monitoring.channelz(name);
+    if (stream?.stage === undefined) return;
+    if (!isAhead(stream, channel) && !(await hasOtherEvents(endpoints, session, stream, channel))) return;
     if (Date.now() > deadline) throw createMismatchError(name);
     await pause(250);
   }
@@ -70,17 +89,24 @@ async function waitUntilSame({ stan, jetstream }: Endpoints, session: Driver, na
  * another system; a server that restarted without its events has only newer ones.
  * @throws MigrationError if it is another system
  */
-export async function assertSameSource({ stan, jetstream }: Endpoints, states: readonly ChannelState[]): Promise<void> {
-  const known = new Set(sampleChannels(states));
-  if (known.size === 0) return;
+export async function assertSameSource(endpoints: Endpoints, states: readonly ChannelState[]): Promise<void> {
+  const { stan, jetstream } = endpoints;
+  for (const { channel, stream, isDiverged } of states)
+    if (isDiverged && channel.last_seq === 0 && stream !== undefined) await assertMayBeLost(endpoints, stream);
+  const sample = states.filter(hasEvents).slice(0, sampleSize);
+  if (sample.length === 0) return;
   const session = await stan.open(createProbeClientId());
   try {
-    for (const { channel, stream } of states) {
-      if (stream === undefined || !known.has(channel.name)) continue;
+    for (const { channel, stream } of sample) {
+      if (stream === undefined) continue;
       const first = await readFirst(session, channel.name, 'first');
       const copiedAtNs = await readTimestamp(jetstream, stream, stream.lastSequence);
       const isOlder = first !== undefined && copiedAtNs !== undefined && first.timestampNs < copiedAtNs;
-      if (isOlder && !(await isSame(jetstream, session, stream, first.sequence)))
+      if (
+        isOlder &&
+        first.sequence <= getLastCopied(stream) &&
+        (await isReplaced(endpoints, stream, { sequence: first.sequence, found: first }))
+      )
         throw createMismatchError(channel.name);
     }
   } finally {
@@ -88,17 +114,29 @@ export async function assertSameSource({ stan, jetstream }: Endpoints, states: r
   }
 }
 
-/** Whether a STAN event is the one that was copied under its sequence; true if that cannot be determined. */
-async function isSame(
-  jetstream: JetStreamEndpoint,
+/** A server that has run since before the last copied event, and deletes no inactive channels, never had that event. */
+async function assertMayBeLost({ stan: { monitoring }, jetstream }: Endpoints, stream: CopiedStream): Promise<void> {
+  const copiedAtNs = await readTimestamp(jetstream, stream, stream.numbering.toStream(getLastCopied(stream)));
+  if (copiedAtNs === undefined || Date.parse((await monitoring.serverz()).start_time) > copiedAtNs / nsPerMs) return;
+  const isPartitioned = (await monitoring.serverIds()).length > 1;
+  if (isPartitioned || getChannelLimits(await monitoring.storez(), stream.channel).max_inactivity > 0) return;
+  throw createMismatchError(stream.channel);
+}
+
+/** Compares the last event that both sides have. A channel that lists the event but does not send it is not confirmed. */
+async function hasOtherEvents(
+  endpoints: Endpoints,
   session: Driver,
   stream: CopiedStream,
-  sequence: number,
+  channel: Channelz | undefined,
 ): Promise<boolean> {
-  const copiedAtNs = await readTimestamp(jetstream, stream, stream.numbering.toStream(sequence));
-  if (copiedAtNs === undefined) return true;
-  const event = await readFirst(session, stream.channel, { sequence });
-  return event?.sequence !== sequence || event.timestampNs === copiedAtNs;
+  if (channel === undefined || channel.msgs === 0) return false;
+  const sequence = Math.min(getLastCopied(stream), channel.last_seq);
+  if (sequence < channel.first_seq) return false;
+  const event = await readFirst(session, channel.name, { sequence });
+  // The event may have expired just now.
+  if (event === undefined) return (await endpoints.stan.monitoring.channelz(channel.name))?.msgs !== 0;
+  return isReplaced(endpoints, stream, { sequence, found: event });
 }
 
 const createMismatchError = (channel: string): MigrationError =>

@@ -2,6 +2,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Driver } from '../../core/driver/driver.js';
 import { uniqueClientId } from '../../core/options/connection.js';
 import { systemClock } from '../../core/util/clock.js';
+import { isStandby } from '../../stan-monitoring/standby.js';
+import type { Serverz } from '../../stan-monitoring/index.js';
 import type { StanEndpoint } from './endpoints.js';
 import { MigrationError } from './migration.error.js';
 import { getNativeClient } from './native-client.js';
@@ -22,8 +24,8 @@ const allAddresses =
  * @throws MigrationError that says what to change
  */
 export async function assertSameSystem(stan: StanEndpoint): Promise<void> {
-  const { monitoring, clusterId } = stan;
-  const { cluster_id: monitored } = await monitoring.serverz();
+  const { clusterId } = stan;
+  const { cluster_id: monitored } = await readActiveServer(stan);
   if (monitored !== clusterId)
     throw createServerError(
       `the monitoring endpoint belongs to the cluster "${monitored}", not to "${clusterId}"; check --cluster and --monitoring`,
@@ -42,12 +44,21 @@ export async function assertSameSystem(stan: StanEndpoint): Promise<void> {
  * Checks that monitoring reaches the cluster leader, since followers do not know the positions.
  * @throws MigrationError if the leader's URL was not given
  */
-export async function assertLeader({ monitoring }: Pick<StanEndpoint, 'monitoring'>): Promise<void> {
-  const { role } = await monitoring.serverz();
-  if (role === undefined || role === 'Leader') return;
+export async function assertLeader(stan: Pick<StanEndpoint, 'monitoring'>): Promise<void> {
+  if (isLeader(await readActiveServer(stan))) return;
   throw createServerError(
     `the monitoring endpoint belongs to a server that does not lead its cluster; ${allAddresses}`,
   );
+}
+
+/** Whether a server's counters are current. A server outside a cluster has no role. */
+export const isLeader = ({ role }: Serverz): boolean => role === undefined || role === 'Leader';
+
+/** @throws MigrationError for a standby, whose lists are empty */
+export async function readActiveServer({ monitoring }: Pick<StanEndpoint, 'monitoring'>): Promise<Serverz> {
+  const server = await monitoring.serverz();
+  if (!isStandby(server)) return server;
+  throw createServerError(`the monitoring endpoint belongs to a standby, which knows no channels; ${allAddresses}`);
 }
 
 /** Another system may have the same cluster id, and a server that is cut off from its cluster still responds. */

@@ -20,6 +20,7 @@ import { assertPreflight } from '../preflight/preflight.js';
 import { addStanPosition, readJetStreamPosition, writeJetStreamPosition } from './jetstream-position.js';
 import { readSubscriptions } from './list-services.js';
 import { assertNoLiveMembers } from './live-members.js';
+import { listLostDurables } from './lost-durables.js';
 import {
   findMoved,
   isBeingRead,
@@ -111,9 +112,8 @@ async function assertAllCanMoveBack(
       if (moved === undefined || moved.stage === 'back' || moved.stage === 'preparing') continue;
       if (await isBeingRead(jetstream, ref)) throw runsOnJetStream(durable);
       closed.push([ref, moved]);
-      const { numbering } = await findOwnStream(jetstream, durable.channel);
-      const position = toStan(numbering, await readJetStreamPosition(jetstream, ref, moved));
-      const lostCount = await countLost(stan.monitoring, durable.channel, position);
+      const stream = await findOwnStream(jetstream, durable.channel);
+      const lostCount = await countLost(stan.monitoring, stream, await readJetStreamPosition(jetstream, ref, moved));
       if (lostCount > 0 && !acceptsLoss) throw createLossError(durable, lostCount);
     }
   } finally {
@@ -146,9 +146,11 @@ async function moveDurable(
     if (moved.stage === 'returning') await reopen(jetstream, ref, moved);
     return doneBefore(ref, moved);
   }
-  if (moved !== undefined && currentBroker === 'both')
-    return joinPositions({ jetstream, stan }, { durable, driver }, moved);
   const { numbering } = await findOwnStream(jetstream, channel);
+  // Even an unread consumer may be waiting for events that STAN has lost.
+  const mayHaveMore = numbering.restarts > 0 && (moved?.stage === 'ready' || moved?.stage === 'returning');
+  if (moved !== undefined && (currentBroker === 'both' || mayHaveMore))
+    return joinPositions({ jetstream, stan }, { durable, driver }, moved);
   const limits = moved?.memory.limits ?? getConsumerLimits(durable);
   // The consumer records the service's limits first, because the next step overwrites them on STAN.
   await createClosedConsumer(jetstream, ref, { limits }, numbering.toStream(durable.lastSent + 1));
@@ -182,7 +184,7 @@ async function joinPositions(
   const { lastSent, unacked } = toStream(numbering, onStan);
   await waitUntilCopied({ jetstream, stan }, channel, lastSent);
   // STAN forgets unacked events once the channel's limits drop them, so dropped events do not count as handled.
-  const first = (await stan.monitoring.channelz(channel))?.first_seq ?? 0;
+  const first = Math.max(1, (await stan.monitoring.channelz(channel))?.first_seq ?? 0);
   const open = new Set(unacked);
   const { unackedCount, ...position } = await addStanPosition(jetstream, ref, moved, {
     onStan: mark,
@@ -212,14 +214,14 @@ async function moveDurableBack(
     return isThere;
   }
   if (await isBeingRead(jetstream, ref)) throw runsOnJetStream(durable);
-  const { numbering } = await findOwnStream(jetstream, channel);
+  const stream = await findOwnStream(jetstream, channel);
   const position = await readJetStreamPosition(jetstream, ref, moved).catch(async (error: unknown) => {
     await reopen(jetstream, ref, moved);
     throw error;
   });
-  const onJetStream = toStan(numbering, position);
+  const onJetStream = toStan(stream.numbering, position);
   const { lastSent, unacked } = onJetStream;
-  const lostCount = await countLost(stan.monitoring, channel, onJetStream);
+  const lostCount = await countLost(stan.monitoring, stream, position);
   if (lostCount > 0 && !acceptsLoss) {
     await reopen(jetstream, ref, moved);
     throw createLossError(durable, lostCount);
@@ -247,7 +249,10 @@ function toStream(numbering: Numbering, { lastSent, unacked }: Position): Positi
 
 /** Events that STAN has lost map to sequence 0. */
 function toStan(numbering: Numbering, { lastSent, unacked }: Position): Position {
-  return { lastSent: numbering.toStan(lastSent), unacked: unacked.map((sequence) => numbering.toStan(sequence)) };
+  return {
+    lastSent: numbering.toStanPosition(lastSent),
+    unacked: unacked.map((sequence) => numbering.toStan(sequence)),
+  };
 }
 
 /** Reopens a consumer that was closed to read its position. */
@@ -263,14 +268,17 @@ function doneBefore(ref: ConsumerRef, { memory }: MovedConsumer): MovedPosition 
   return { ...ref, lastSent, unacked, dropped: 0, wasDone: true };
 }
 
-/** How many unhandled events of the service STAN has deleted. */
+/** How many unhandled events of a position on JetStream STAN has dropped or lost. */
 async function countLost(
   monitoring: StanMonitoring,
-  channel: string,
+  { channel, numbering }: CopiedStream,
   { lastSent, unacked }: Position,
 ): Promise<number> {
-  const first = (await monitoring.channelz(channel))?.first_seq ?? 0;
-  return unacked.filter((sequence) => sequence < first).length + Math.max(0, first - 1 - lastSent);
+  const found = await monitoring.channelz(channel);
+  const [first, last] = [Math.max(1, found?.first_seq ?? 0), found?.last_seq ?? 0];
+  const unsent = numbering.toStream(last + 1) - 1 - lastSent;
+  const unsentOnStan = last - Math.max(numbering.toStanPosition(lastSent), first - 1);
+  return unacked.filter((sequence) => numbering.toStan(sequence) < first).length + unsent - unsentOnStan;
 }
 
 /** Waits until the stream has every event that the channel has now. */
@@ -313,9 +321,11 @@ async function findOwnStream(jetstream: JetStreamEndpoint, channel: string): Pro
   );
 }
 
-async function selectStopped({ stan }: Endpoints, selection: ServiceSelection): Promise<StanDurable[]> {
+async function selectStopped(endpoints: Endpoints, selection: ServiceSelection): Promise<StanDurable[]> {
+  const { stan } = endpoints;
   await assertLeader(stan);
-  const selected = selectDurables((await readSubscriptions(stan.monitoring)).durables, selection);
+  const { durables } = await readSubscriptions(stan.monitoring);
+  const selected = selectDurables([...durables, ...(await listLostDurables(endpoints, durables))], selection);
   await assertNoLiveMembers(stan, selected);
   return selected;
 }
@@ -335,7 +345,7 @@ async function withSessions<Result>(
   try {
     return await inParallel(durables, concurrency, async (durable) => {
       const driver = await getSession(getToolClientId(durable));
-      const found = await lookUpDurable(stan.monitoring, durable);
+      const found = durable.isLost === true ? durable : await lookUpDurable(stan.monitoring, durable);
       assertStopped(found);
       return work({ durable: found, driver });
     });
@@ -365,7 +375,8 @@ function createLossError(durable: StanDurable, lostCount: number): MigrationErro
   return new MigrationError(
     'would-lose',
     `${lostCount} events that ${describeDurable(durable)} has not handled exist only on JetStream: the limits of ` +
-      'the channel have dropped them on STAN. Let the service handle them on JetStream first, or accept the loss',
+      'the channel have dropped them on STAN, or STAN has lost them in a restart. ' +
+      'Let the service handle them on JetStream first, or accept the loss',
     { next: 'migrate back --accept-loss' },
   );
 }

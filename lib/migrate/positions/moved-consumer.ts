@@ -102,12 +102,12 @@ export async function findCurrentBroker(
   jetstream: JetStreamEndpoint,
   ref: ConsumerRef,
   { stage, found, memory: { taken } }: MovedConsumer,
-  { lastSent, pendingCount }: Pick<StanDurable, 'lastSent' | 'pendingCount'>,
+  { lastSent, pendingCount, isLost }: Pick<StanDurable, 'lastSent' | 'pendingCount' | 'isLost'>,
 ): Promise<'stan' | 'jetstream' | 'both'> {
   if (taken === undefined || (stage !== 'ready' && stage !== 'returning')) return 'stan';
   const then = taken.onStan ?? taken;
   const isWhereItWas = lastSent === then.lastSent && pendingCount === then.unacked;
-  if (isWhereItWas) return 'jetstream';
+  if (isWhereItWas || isLost === true) return 'jetstream';
   const isUnread = taken.deliveries === found.delivered.consumer_seq && taken.unacked === found.num_ack_pending;
   return isUnread && !(await isBeingRead(jetstream, ref)) ? 'stan' : 'both';
 }

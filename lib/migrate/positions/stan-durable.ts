@@ -13,6 +13,8 @@ export interface StanDurable extends DurableIdentity {
   readonly members: readonly string[];
   readonly ackWaitMs: number;
   readonly maxInFlight: number;
+  /** Set if only its consumer on JetStream is left. */
+  readonly isLost?: true;
 }
 
 /** The durables of a channel that belong to services. */

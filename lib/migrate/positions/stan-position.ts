@@ -96,6 +96,11 @@ export async function writeStanPosition(
     return found;
   };
   let found = durable;
+  if (found.isLost === true) {
+    // Subscribing recreates the durable at the first event.
+    await resume(driver, found, 1, () => ({ isAcked: false, isLast: true }));
+    found = await lookUp();
+  }
   if (found.lastSent < lastSent) {
     // Each ack lets the server send another event. Hold back the last acks, so that the window is full exactly at
     // `lastSent` and nothing beyond it is sent.

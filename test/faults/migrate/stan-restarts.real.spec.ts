@@ -4,11 +4,16 @@ import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { readChannels } from '../../../lib/migrate/endpoints/channel-state.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../../lib/migrate/verify-copy.js';
+import { StanMonitoring } from '../../../lib/stan-monitoring/index.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
 import { startRealServer } from '../../support/real-server.js';
+import type { RealServerOptions } from '../../support/real-server.js';
+import { closeTopology, startTopology } from '../../support/topologies.js';
 import { eventually } from '../../support/wait.js';
 import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
+import { MemoryMove } from './whole-move/memory-move.js';
 
 it('a STAN server that restarts empty counts as a new source, whose events are copied and forwarded', async () => {
   const stan = await startRealServer();
@@ -50,4 +55,106 @@ it('a STAN server that restarts empty counts as a new source, whose events are c
   const verified: VerifiedChannel[] = [];
   await migration.run((endpoints) => verifyCopy(endpoints, (result) => verified.push(result)));
   expect(verified).toMatchObject([{ equal: 10, missingCount: 0, differentCount: 0 }]);
+});
+
+async function startMove(options?: RealServerOptions) {
+  const move = await MemoryMove.start(options);
+  const migration = MigrationFixture.between(move.stan, move.nats);
+  const send = async (count: number) => {
+    const publisher = await migration.stanDriver(fresh('publisher'));
+    await publish(publisher, 'orders', count);
+    await publisher.close();
+  };
+  const readState = () => migration.run(async (endpoints) => (await readChannels(endpoints))[0]);
+  const createService = () =>
+    new TrackedService(migration, {
+      channel: 'orders',
+      durableName: 'billing',
+      queueGroup: undefined,
+      clientId: 'billing-0',
+    });
+  return { move, send, readState, createService };
+}
+
+it.each([0, 3])('a copy of 3 events is not reported as equal to a restarted channel with %i', async (count) => {
+  const { move, send } = await startMove();
+  await send(3);
+  await move.succeed('copy', '--once');
+  await move.stan.restart({ state: 'lost' });
+  await send(count);
+  expect(await move.migrate('status')).toEqual({ code: 1, output: expect.stringMatching(/orders .*diverged/) });
+  expect(await move.migrate('verify')).toMatchObject({ code: 1 });
+});
+
+it('events that reuse the sequences of forwarded ones are forwarded after a quiet restart', async () => {
+  const { move, send, readState } = await startMove();
+  await send(1);
+  move.startCopier();
+  await move.succeed('open');
+  const monitoring = new StanMonitoring({ url: move.stan.monitoringUrl });
+  // The second restart finds no copied event to compare.
+  for (const messages of [3, 5]) {
+    await move.stan.restart({ state: 'lost' });
+    const isForwarding = async () =>
+      (await monitoring.channelz('orders', { subscriptions: true }))?.subscriptions?.some((row) => row.is_durable) ===
+      true;
+    await eventually(isForwarding, { timeoutMs: 30_000 });
+    await send(2);
+    await move.succeed('status', '--wait');
+    expect(await readState()).toMatchObject({ stream: { messages } });
+  }
+});
+
+it('a channel whose events have all expired counts as restarted only if STAN has lost it', async () => {
+  const { move, send, readState } = await startMove({ store: 'file', args: ['-max_age', '4s'] });
+  await send(3);
+  await move.succeed('copy', '--once');
+  const empty = { channel: { msgs: 0 }, stream: { messages: 0 } };
+  await eventually(async () => expect(await readState()).toMatchObject(empty), { timeoutMs: 30_000, intervalMs: 500 });
+  await move.stan.restart();
+  await move.succeed('copy', '--once');
+  expect((await readState())?.stream?.numbering.restarts).toBe(0);
+
+  await move.stan.restart({ state: 'lost' });
+  await send(5);
+  await move.succeed('copy', '--once');
+  expect(await readState()).toMatchObject({ stream: { lastSequence: 8 } });
+});
+
+it('a moved service keeps the unread events that STAN has lost', async () => {
+  const { move, send, createService } = await startMove();
+  await send(2);
+  const service = createService();
+  await service.runToEnd('stan', 1, 2);
+  await send(3);
+  await move.succeed('copy', '--once');
+  await move.succeed('service', 'billing');
+  await move.stan.restart({ state: 'lost' });
+  await move.succeed('copy', '--once');
+  const output = expect.stringMatching(/3 events .* exist only on JetStream/);
+  expect(await move.migrate('back', 'billing')).toEqual({ code: 1, output });
+  // A start on STAN creates a durable whose position lies after those events.
+  await createService().runToEnd('stan', 1, 0);
+  await move.succeed('service', 'billing');
+  await service.runToEnd('jetstream', 1, 5);
+  expect(service.repeated).toEqual([]);
+});
+
+it('an empty server that has run since before the copied events is not taken for a restarted one', async () => {
+  const staging = await startRealServer();
+  const { move, send } = await startMove({ clusterId: staging.clusterId });
+  await send(3);
+  await move.succeed('copy', '--once');
+  const output = expect.stringContaining('points to another system');
+  expect(await new MemoryMove(staging, move.nats).migrate('copy', '--once')).toEqual({ code: 1, output });
+});
+
+it('a monitored server that has become a standby is not taken for one without channels', async () => {
+  const topology = await startTopology('ft');
+  cleanUpAfterTest(() => closeTopology(topology));
+  const active = await topology.leader();
+  const monitoring = new StanMonitoring({ url: topology.nodes.find((node) => node !== active)?.monitoringUrl ?? '' });
+  const migration = MigrationFixture.between(active, await startRealServer({ kind: 'jetstream' }));
+  const reading = migration.run(({ stan, jetstream }) => readChannels({ stan: { ...stan, monitoring }, jetstream }));
+  await expect(reading).rejects.toThrow('standby');
 });

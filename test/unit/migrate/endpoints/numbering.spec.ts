@@ -19,5 +19,11 @@ describe('the sequences of copied events', () => {
     const numbering = new Numbering().restartedAt(99, 101);
     expect([98, 99].map((sequence) => numbering.toStream(sequence))).toEqual([98, 101]);
     expect([98, 99, 100, 101].map((sequence) => numbering.toStan(sequence))).toEqual([98, 0, 0, 99]);
+    expect([98, 99, 100, 101].map((sequence) => numbering.toStanPosition(sequence))).toEqual([98, 98, 98, 99]);
+  });
+
+  it('count the remaining events as lost if STAN later loses everything', () => {
+    const numbering = new Numbering().restartedAt(99, 101).restartedAt(1, 151);
+    expect([50, 120, 151].map((sequence) => numbering.toStan(sequence))).toEqual([0, 0, 1]);
   });
 });
