@@ -8,6 +8,8 @@ import type { StanClock } from '../endpoints/stan-clock.js';
 
 /** Covers the time between the requests. */
 const marginMs = 1_000;
+/** The first read is short, since the channel may be empty. */
+const silenceMs = 1_000;
 
 interface Sources {
   readonly endpoints: Endpoints;
@@ -26,20 +28,22 @@ export async function findRestart(sources: Sources, stream: CopiedStream, last: 
   const { endpoints, driver } = sources;
   const { monitoring } = endpoints.stan;
   // Subscribing recreates a lost channel. It also waits for a new leader, whose counters are old until it serves.
-  const found = await readFirst(driver, stream.channel, { sequence: last });
-  if (found !== undefined)
-    return (await isReplaced(endpoints, stream, { sequence: last, found }))
-      ? findFirstNew(sources, stream, last)
-      : undefined;
-  const isCurrent = isLeader(await monitoring.serverz());
-  const channel = await monitoring.channelz(stream.channel);
-  // A channel keeps its last sequence when all its events expire.
-  if (channel?.msgs === 0 && channel.last_seq >= last) return undefined;
-  const lastSequence = isCurrent
-    ? channel?.last_seq
-    : (await readFirst(driver, stream.channel, 'lastReceived'))?.sequence;
-  if (!(await isReplaced(endpoints, stream, { sequence: last, found, lastSequence }))) throw createUnconfirmedError();
-  return isCurrent && channel?.msgs === 0 ? channel.last_seq + 1 : findFirstNew(sources, stream, last);
+  let found = await readFirst(driver, stream.channel, { sequence: last }, { silenceMs });
+  if (found === undefined) {
+    const isCurrent = isLeader(await monitoring.serverz());
+    const channel = await monitoring.channelz(stream.channel);
+    const lastSequence = channel?.last_seq;
+    const isShorter = await isReplaced(endpoints, stream, { sequence: last, found, lastSequence });
+    // A channel keeps its last sequence when all its events expire.
+    if (channel?.msgs === 0 && !isShorter) return undefined;
+    if (channel?.msgs === 0 && isCurrent) return channel.last_seq + 1;
+    found = await readFirst(driver, stream.channel, isShorter ? 'lastReceived' : { sequence: last });
+    // A channel that has grown past the sequence meanwhile has not been compared.
+    if (found === undefined || found.sequence > last) throw createUnconfirmedError();
+  }
+  return (await isReplaced(endpoints, stream, { sequence: last, found }))
+    ? findFirstNew(sources, stream, last)
+    : undefined;
 }
 
 /** A server that was restored from a backup still has the first part of the copy. */
@@ -56,7 +60,12 @@ async function findFirstNew(
   const newest = await readFirst(driver, stream.channel, 'lastReceived');
   if (newest !== undefined && newest.timestampNs <= timestampNs) return newest.sequence + 1;
   const agoMs = Math.ceil(clock.getAgeMs({ timestampNs }) + marginMs);
-  const next = await readFirst(driver, stream.channel, { agoMs }, (event) => event.timestampNs > timestampNs);
+  const next = await readFirst(
+    driver,
+    stream.channel,
+    { agoMs },
+    { isSelected: (event) => event.timestampNs > timestampNs },
+  );
   if (next === undefined) throw createUnconfirmedError();
   return next.sequence;
 }

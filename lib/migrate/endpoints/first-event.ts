@@ -8,8 +8,8 @@ import { readEvents } from '../../drivers/shared/read-events.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { Endpoints, JetStreamEndpoint } from './endpoints.js';
 
-/** STAN does not signal that there are no events, so a timeout has to. */
-const silenceMs = 1_000;
+/** The wait for an event that the channel is known to have. */
+const deliveryTimeoutMs = 10_000;
 const clockDriftMs = 1_000;
 
 /**
@@ -70,12 +70,18 @@ interface StreamTimes {
   readonly state: { readonly messages: number; readonly first_ts: string; readonly last_ts: string };
 }
 
+interface ReadOptions {
+  readonly isSelected?: (event: DriverMessage) => boolean;
+  /** STAN does not signal that there are no events, so a timeout has to. */
+  readonly silenceMs?: number;
+}
+
 /** Reads the first matching STAN event from `startAt`, if there is one. */
 export async function readFirst(
   driver: Driver,
   subject: string,
   startAt: StartAt,
-  isSelected: (event: DriverMessage) => boolean = () => true,
+  { isSelected = () => true, silenceMs = deliveryTimeoutMs }: ReadOptions = {},
 ): Promise<DriverMessage | undefined> {
   let found: DriverMessage | undefined;
   await readEvents(driver, {

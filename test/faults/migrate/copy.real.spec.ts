@@ -272,7 +272,8 @@ describe('copying a channel', () => {
         const ack = () => {
           throw new Error('STAN is gone');
         };
-        driver.subscribe = (request, take) => subscribe(request, (event) => take(Object.assign(event, { ack })));
+        driver.subscribe = (request, take) =>
+          subscribe(request, (event) => take(request.manualAck ? Object.assign(event, { ack }) : event));
         return driver;
       };
       return verifyCopy({ stan: { ...stan, open }, jetstream }, () => undefined);
