@@ -108,43 +108,55 @@ export class DeliveryPipeline {
     this.extendable?.startExtending(event);
   }
 
-  /** A message renews the delivery of an event that is here, is skipped as handled, or begins a delivery. */
   private admit(message: DriverMessage): void {
-    const { duplicates, table } = this;
-    const isAckedOnArrival = acksOnArrival(this.setup.options);
-    const known = isAckedOnArrival ? undefined : table.find(message);
-    if (known?.isHere === true && known.source.kind === 'delivered') {
-      const reason = known.state === 'running' ? 'running' : 'waiting';
-      duplicates.arrived(message, known.isSettled());
-      const nowMs = this.monitor.arrivalMs();
-      const leftMs = known.ackWaitLeftMs(nowMs);
-      const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, known, nowMs) ?? onTime;
-      known.renew(message, nowMs, unreadMs);
-      if (isOverdue && this.scheduler.ackOnStart?.ackOverdue(known, nowMs) === true) this.scheduler.renewed(known);
-      this.skip(message, reason);
-      if (reason === 'running') this.monitor.redelivered(known, leftMs);
-      return;
-    }
-    const isHandled = duplicates.isHandled(message);
-    duplicates.arrived(message, isHandled);
-    if (isHandled) {
-      if (!isAckedOnArrival) message.ack();
-      this.skip(message, 'handled');
-    } else if (isAckedOnArrival) {
-      duplicates.settled(message);
-      this.acceptFrom(message, ackedOnArrival);
-    } else {
-      const delayMs = known === undefined ? 0 : this.delayOrSkip(known, message);
-      if (delayMs === undefined || !this.scheduler.isOpen()) return;
-      const nowMs = this.monitor.arrivalMs();
-      const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, known, nowMs) ?? onTime;
-      const event = table.admit(message, delivered, nowMs);
-      event.backdate(unreadMs);
-      if (isOverdue) this.scheduler.ackOnStart?.ackOverdue(event, nowMs);
-      this.extendable?.adoptRenewals(event);
-      this.scheduler.enter(event, delayMs);
-      this.extendable?.startExtending(event);
-    }
+    const isAcked = acksOnArrival(this.setup.options);
+    const known = isAcked ? undefined : this.table.find(message);
+    if (known?.isHere === true && known.source.kind === 'delivered') this.renewDelivery(known, message);
+    else if (this.duplicates.isHandled(message)) this.skipHandled(message, isAcked);
+    else if (isAcked) this.admitAcked(message);
+    else this.beginDelivery(message, known);
+  }
+
+  /** The event is already waiting or running here, so the message only restarts its ack wait. */
+  private renewDelivery(event: TrackedEvent, message: DriverMessage): void {
+    const reason = event.state === 'running' ? 'running' : 'waiting';
+    this.duplicates.arrived(message, event.isSettled());
+    const nowMs = this.monitor.arrivalMs();
+    const leftMs = event.ackWaitLeftMs(nowMs);
+    const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, event, nowMs) ?? onTime;
+    event.renew(message, nowMs, unreadMs);
+    if (isOverdue && this.scheduler.ackOnStart?.ackOverdue(event, nowMs) === true) this.scheduler.renewed(event);
+    this.skip(message, reason);
+    if (reason === 'running') this.monitor.redelivered(event, leftMs);
+  }
+
+  /** The server has missed the event's ack, so it needs another. */
+  private skipHandled(message: DriverMessage, isAcked: boolean): void {
+    this.duplicates.arrived(message, true);
+    if (!isAcked) message.ack();
+    this.skip(message, 'handled');
+  }
+
+  /** The driver has acked the message, so the event must run even during a pause or a shutdown. */
+  private admitAcked(message: DriverMessage): void {
+    this.duplicates.arrived(message, false);
+    this.duplicates.settled(message);
+    this.acceptFrom(message, ackedOnArrival);
+  }
+
+  /** The event is new, or is `known` from a delivery that ended without an ack. */
+  private beginDelivery(message: DriverMessage, known: TrackedEvent | undefined): void {
+    this.duplicates.arrived(message, false);
+    const delayMs = known === undefined ? 0 : this.delayOrSkip(known, message);
+    if (delayMs === undefined || !this.scheduler.isOpen()) return;
+    const nowMs = this.monitor.arrivalMs();
+    const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, known, nowMs) ?? onTime;
+    const event = this.table.admit(message, delivered, nowMs);
+    event.backdate(unreadMs);
+    if (isOverdue) this.scheduler.ackOnStart?.ackOverdue(event, nowMs);
+    this.extendable?.adoptRenewals(event);
+    this.scheduler.enter(event, delayMs);
+    this.extendable?.startExtending(event);
   }
 
   /** Runs a skipped redelivery whose claim was released. */
