@@ -2,7 +2,8 @@ import type { DriverMessage } from '../../driver/driver.js';
 import { maxTimerMs } from '../../options/bounds.js';
 import { LaneReader } from './lane-reader.js';
 import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
-import { byTime, redeliveryDelayMs, redeliveryTimeoutMs } from '../tracked-event.js';
+import type { RedeliveryWait } from '../redelivery-wait.js';
+import { byTime, redeliveryTimeoutMs } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
@@ -183,14 +184,14 @@ export class Lanes {
    * extra event before it gives up. The server sends redeliveries before new events.
    */
   private awaitFailed(entry: LaneEntry): void {
-    const { clock, ackWaitMs, policy } = this.setup;
+    const { clock, ackWaitMs, isSharedGroup } = this.setup;
     const { event } = entry;
     const timeoutMs = Math.min(
       redeliveryTimeoutMs(ackWaitMs, event.failure?.deferMs) + event.postponementMs,
       maxTimerMs,
     );
     const giveUp = (): void => this.remove(event);
-    if (!policy.isShared || event.message.pullRedelivery === undefined) {
+    if (!isSharedGroup || event.message.pullRedelivery === undefined) {
       this.giveUpAfter(entry, timeoutMs, giveUp);
       return;
     }
@@ -201,20 +202,12 @@ export class Lanes {
     });
   }
 
-  /**
-   * Waits for the redelivery of an event whose ack wait ran out in the lane. Redeliveries come before new events, so the
-   * arrival of another event suggests that a different member got it. If nothing has arrived, the connection may be down,
-   * and the lane waits longer.
-   */
+  /** Waits for the redelivery of an event whose ack wait ran out in the lane. A later call can only shorten the wait. */
   private awaitExpired(entry: LaneEntry): void {
-    const { clock, ackWaitMs, policy, expire } = this.setup;
+    const { clock, redeliveryWait, expire } = this.setup;
     const { event, lane } = entry;
     const nowMs = clock.nowMs();
-    const deadlineMs = (event.pending?.ackDeadlineMs ?? nowMs) + event.postponementMs;
-    const isOvertaken =
-      policy.isShared && lane.lastArrivalMs > Math.max(event.arrivedAtMs, deadlineMs - redeliveryDelayMs);
-    const timeoutAtMs = deadlineMs + (isOvertaken ? Math.min(redeliveryDelayMs, ackWaitMs) : ackWaitMs);
-    policy.onAwaited?.(event);
+    const timeoutAtMs = redeliveryWait.waitInLane(event, lane.lastArrivalMs, nowMs);
     if (timeoutAtMs >= entry.timeoutAtMs) return;
     stopWaiting(entry);
     entry.timeoutAtMs = timeoutAtMs;
@@ -228,13 +221,12 @@ export class Lanes {
 
   /** With `singleActive` no other member has the event, and an election can delay its redelivery for any length of time. */
   private giveUpAfter(entry: LaneEntry, timeoutMs: number, giveUp: () => void): void {
-    const { clock, ackWaitMs, policy } = this.setup;
+    const { clock, ackWaitMs, redeliveryWait } = this.setup;
     const { event } = entry;
     const cancel = clock.after(timeoutMs, () => {
-      const nowMs = clock.nowMs();
-      const leftMs = (policy.getDelayedRedeliveryMs?.(event, nowMs) ?? -Infinity) + redeliveryDelayMs - nowMs;
-      if (leftMs > 0) {
-        this.giveUpAfter(entry, Math.min(leftMs, maxTimerMs), giveUp);
+      const extensionMs = redeliveryWait.getExtensionMs(event, clock.nowMs());
+      if (extensionMs > 0) {
+        this.giveUpAfter(entry, extensionMs, giveUp);
         return;
       }
       const check = event.message.mayBeRedelivered?.();
@@ -258,12 +250,8 @@ export class Lanes {
 }
 
 interface LanesSetup extends LaneReaderSetup {
-  /** See `AckWaitPolicy`. */
-  readonly policy: {
-    readonly isShared: boolean;
-    onAwaited?(event: TrackedEvent): void;
-    getDelayedRedeliveryMs?(event: TrackedEvent, nowMs: number): number | undefined;
-  };
+  readonly isSharedGroup: boolean;
+  readonly redeliveryWait: RedeliveryWait;
   /** Whether enough ack wait is left to start an event. */
   readonly isInTime: (event: TrackedEvent) => boolean;
   /** Queues an event for a slot, after a delay. */
