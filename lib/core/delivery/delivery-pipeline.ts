@@ -125,7 +125,7 @@ export class DeliveryPipeline {
     const leftMs = event.ackWaitLeftMs(nowMs);
     const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, event, nowMs) ?? onTime;
     event.renew(message, nowMs, unreadMs);
-    if (isOverdue && this.scheduler.ackOnStart?.ackOverdue(event, nowMs) === true) this.scheduler.renewed(event);
+    if (isOverdue && this.scheduler.overdueAcks?.tryAck(event, nowMs) === true) this.scheduler.renewed(event);
     this.skip(message, reason);
     if (reason === 'running') this.monitor.redelivered(event, leftMs);
   }
@@ -153,7 +153,7 @@ export class DeliveryPipeline {
     const { unreadMs, isOverdue } = this.fixed?.recordArrival(message, known, nowMs) ?? onTime;
     const event = this.table.admit(message, delivered, nowMs);
     event.backdate(unreadMs);
-    if (isOverdue) this.scheduler.ackOnStart?.ackOverdue(event, nowMs);
+    if (isOverdue) this.scheduler.overdueAcks?.tryAck(event, nowMs);
     this.extendable?.adoptRenewals(event);
     this.scheduler.enter(event, delayMs);
     this.extendable?.startExtending(event);
@@ -287,7 +287,7 @@ export class DeliveryPipeline {
   reconnected(): void {
     this.extendable?.onReconnect();
     this.fixed?.onReconnect();
-    this.scheduler.ackOnStart?.onReconnect();
+    this.scheduler.connection?.onReconnect();
   }
 
   /** Another member has the running events too, so they must not be retried here. Nor may a waiting one be acked on start. */

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 
-import type { StanSubscriptionOptions } from '../../../../../lib/core/options/subscription.js';
-import { settled } from '../../../../support/fake-clock.js';
-import { makeMessage, PipelineHarness } from '../../../../support/pipeline-harness.js';
+import type { StanSubscriptionOptions } from '../../../../lib/core/options/subscription.js';
+import { settled } from '../../../support/fake-clock.js';
+import { makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
 
 const ackWaitMs = 10_000;
 const group = { ackMode: 'onDelivery', queueGroup: 'mails', durableName: 'mails', concurrency: 1, ackWaitMs } as const;

@@ -1,33 +1,26 @@
 import type { DriverMessage } from '../../driver/driver.js';
-import { setImmediate } from '../../util/clock.js';
 import type { ClockTimer } from '../../util/clock.js';
 import type { EventTable } from '../event-table.js';
 import type { DeliveryPipelineSetup } from '../pipeline-setup.js';
-import { byTime } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
  * With `acksOnStart()`, a lost ack makes an event run again in another instance. So a queued event starts only if the server
- * has just sent an event or replied to a ping, and its handler is called only after the ack was written to the socket.
+ * has just sent an event or replied to a ping.
  *
  * Waiting for a confirmation of the ack would not help: if none came, the event could neither run nor be dropped safely.
  */
-export class AckOnStart {
+export class ConnectionCheck {
   private repliedAtMs = -Infinity;
   private minRoundTripMs: number | undefined;
   /** When the first ping without a reply was sent. Arrivals do not reset it, since a connection can fail in one direction. */
   private silentSinceMs: number | undefined;
   private pingTimer: ClockTimer | undefined;
-  /** The events whose ack is still buffered, in order. */
-  private readonly unflushed: TrackedEvent[] = [];
-  /** The waiting events of `ackOverdue()`. */
-  private readonly ackedEarly = new Set<TrackedEvent>();
 
   constructor(
     private readonly setup: Pick<DeliveryPipelineSetup, 'clock' | 'options' | 'ping' | 'isConnected'>,
     private readonly table: EventTable,
     private readonly startReady: () => void,
-    private readonly startRun: (event: TrackedEvent) => void,
   ) {}
 
   /** Whether an ack would reach the server. If that is unknown, it pings, and calls `startReady` later. */
@@ -40,41 +33,13 @@ export class AckOnStart {
     return false;
   }
 
-  /**
-   * Acks a waiting event that the server may pass to another member at any moment, and returns whether it did. After a silence
-   * or a block that may have happened already. Each ack lets in another event, so at most one window waits in this way.
-   */
-  ackOverdue(event: TrackedEvent, nowMs: number): boolean {
-    const hasRoom = this.ackedEarly.size < this.setup.options.maxInFlight;
-    const mayHaveMoved = this.isSilent(nowMs) || event.ackWaitLeftMs(nowMs) <= 0;
-    if (event.state !== 'queued' || !hasRoom || mayHaveMoved || !event.ackBeforeRun()) return false;
-    this.ackedEarly.add(event);
-    return true;
-  }
-
-  /** Call it before a drain, in which an event that was acked early must not overtake the unacked ones. */
-  ackPredecessors(mayAck: (event: TrackedEvent) => boolean): void {
-    const last = [...this.ackedEarly].sort(byTime).at(-1);
-    if (last === undefined) return;
-    for (const event of this.table.listHere())
-      if (event.state === 'queued' && byTime(event, last) < 0 && mayAck(event)) event.ackBeforeRun();
-  }
-
-  /** Runs an acked event. One that has just arrived does not wait, since a socket write for each would slow fast handlers. */
-  run(event: TrackedEvent, waitedMs: number): void {
-    if (this.ackedEarly.size > 0) this.ackedEarly.delete(event);
-    const isFresh = waitedMs <= freshMs && this.unflushed.length === 0;
-    if (isFresh || this.setup.ping === undefined) this.startRun(event);
-    else if (this.unflushed.push(event) === 1) setImmediate(() => this.runFlushed());
-  }
-
   /** The deliveries of a new connection were not held up in the old one. */
   onReconnect(): void {
     if (this.silentSinceMs !== undefined) this.silentSinceMs = this.setup.clock.nowMs();
   }
 
   /** Whether pings have had no reply for so long that an arrival may have been held up. */
-  private isSilent(nowMs: number): boolean {
+  isSilent(nowMs: number): boolean {
     return nowMs - (this.silentSinceMs ?? Infinity) >= pingIntervalMs * 2;
   }
 
@@ -84,14 +49,6 @@ export class AckOnStart {
     this.silentSinceMs = undefined;
     if (sinceMs === undefined) return;
     for (const event of this.table.listHere()) event.endAckWait(sinceMs + this.setup.options.ackWaitMs);
-  }
-
-  private runFlushed(): void {
-    const flushed = [...this.unflushed];
-    for (const event of flushed) this.startRun(event);
-    // Removed last, so that an event that a synchronous handler makes room for does not overtake the others.
-    this.unflushed.splice(0, flushed.length);
-    if (this.unflushed.length > 0) setImmediate(() => this.runFlushed());
   }
 
   private ping(message: DriverMessage, sentAtMs: number): void {
@@ -120,7 +77,7 @@ export class AckOnStart {
 }
 
 /** An arrival or a reply counts as "just now" for this long. */
-const freshMs = 10;
+export const freshMs = 10;
 
 /** On a slow network a reply counts for longer, or a fast handler would spend most of its time waiting for pings. */
 const roundTripsPerPing = 5;
