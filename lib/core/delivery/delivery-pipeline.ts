@@ -154,7 +154,7 @@ export class DeliveryPipeline {
     const event = this.table.admit(message, delivered, nowMs);
     event.backdate(unreadMs);
     if (isOverdue) this.scheduler.overdueAcks?.tryAck(event, nowMs);
-    this.extendable?.adoptRenewals(event);
+    this.extendable?.adoptDiscounted(event);
     this.scheduler.enter(event, delayMs);
     this.extendable?.startExtending(event);
   }

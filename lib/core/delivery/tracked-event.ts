@@ -21,7 +21,7 @@ export class TrackedEvent implements PendingMessage {
   /** The number of runs in this delivery. */
   tries = 0;
   /** Arrivals that the server counts as deliveries but that are no failures: no handler ran, or the failure was waived. */
-  renewals = 0;
+  discounted = 0;
   /** An upper bound on earlier runs, if the event store has counted them. */
   maxRunsBefore = Infinity;
   /** The last failed delivery. */
@@ -167,12 +167,12 @@ export class TrackedEvent implements PendingMessage {
 
   /** Excludes one arrival from the count of failed deliveries. */
   discount(): void {
-    this.renewals += 1;
+    this.discounted += 1;
   }
 
-  /** Takes over the `renewals` of the instance that has released the event. */
-  discountUpTo(renewals: number): void {
-    this.renewals = Math.max(this.renewals, renewals);
+  /** Takes over the count of the instance that has released the event. */
+  discountUpTo(discounted: number): void {
+    this.discounted = Math.max(this.discounted, discounted);
   }
 
   setMaxRunsBefore(count: number): void {

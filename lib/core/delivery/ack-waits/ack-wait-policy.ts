@@ -62,8 +62,8 @@ export abstract class AckWaitPolicy {
   getDelayedRedeliveryMs?(event: TrackedEvent, nowMs: number): number | undefined;
 
   /** The event's earlier failed deliveries, as far as the server knows. See "Failure counts" in CONTRIBUTING.md. */
-  countEarlierFailures({ message, renewals, maxRunsBefore }: TrackedEvent): number {
-    return Math.min(maxRunsBefore, message.redeliveryCount - renewals);
+  countEarlierFailures({ message, discounted, maxRunsBefore }: TrackedEvent): number {
+    return Math.min(maxRunsBefore, message.redeliveryCount - discounted);
   }
 
   /** Whether the handler's events get in-progress acks. */

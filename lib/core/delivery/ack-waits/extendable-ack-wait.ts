@@ -83,7 +83,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
   }
 
   /** If another instance has released the event, adopts its count of the deliveries that ran no handler. */
-  adoptRenewals(event: TrackedEvent): void {
+  adoptDiscounted(event: TrackedEvent): void {
     if (this.released.size === 0) return;
     const { sequence, timestampNs } = event.message;
     const released = this.released.get(sequence);
@@ -225,7 +225,11 @@ export class ExtendableAckWait extends AckWaitPolicy {
     this.setup
       .getPeers?.()
       ?.announceRelease(
-        events.map(({ message: { sequence, timestampNs }, renewals }) => ({ sequence, timestampNs, renewals })),
+        events.map(({ message: { sequence, timestampNs }, discounted }) => ({
+          sequence,
+          timestampNs,
+          renewals: discounted,
+        })),
       );
     this.sendBack(events);
   }

@@ -56,12 +56,12 @@ export class RepeatedDeliveries {
     return unexplainedCount >= manyRedeliveries && !hasSurvived ? 'possible' : 'unlikely';
   }
 
-  private countUnexplained({ message, tries, renewals, failure, unackedSinceMs, storedRetry }: TrackedEvent): number {
+  private countUnexplained({ message, tries, discounted, failure, unackedSinceMs, storedRetry }: TrackedEvent): number {
     const { perKey, backoffMs = [] } = this.setup.options;
     const hasRunHere = tries > 1 || failure !== undefined || unackedSinceMs !== undefined;
     // With `perKey`, any instance may have sent the event back. With `backoffMs`, it has usually failed in another one.
     if (hasRunHere || perKey !== undefined || message.redeliveryCount <= backoffMs.length) return 0;
-    return message.redeliveryCount - Math.max(renewals, storedRetry?.deliveries ?? 0);
+    return message.redeliveryCount - Math.max(discounted, storedRetry?.deliveries ?? 0);
   }
 }
 
