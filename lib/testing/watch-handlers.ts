@@ -50,7 +50,7 @@ class HandlerRuns {
       let returnedException: unknown;
       try {
         // Streams and generators are consumed here, so the server receives only a result that it warns about.
-        await untilComplete(await callback(data, context), (_name, exception) => (returnedException = exception));
+        await untilComplete(await callback(data, context), (exception) => (returnedException = exception));
       } catch (error) {
         if (delivery.abortedBy === undefined) {
           this.thrown.add(key);

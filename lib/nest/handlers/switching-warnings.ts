@@ -1,6 +1,7 @@
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { tryInspect } from '../../core/delivery/failures/classify-failure.js';
 import { describeValue } from '../../core/errors/describe.js';
+import { printable } from '../../core/errors/printable.js';
 import { isObject } from '../../core/options/rules.js';
 import { hasPatternAndData } from '../../core/payload/codec.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
@@ -29,10 +30,14 @@ export class SwitchingWarnings {
     );
   }
 
-  /** Warns once per method. The text of the exception is left out, since no exception filter has seen it. */
-  onReturnedException({ name }: SubscribableHandler, exceptionName: string): void {
-    if (this.returnWarnings.allows(name))
-      this.warn(`${name} returned a ${exceptionName}, which counts as a success; throw it instead`);
+  /** Warns once per method. It names only the class, since no exception filter has masked the error's own fields. */
+  onReturnedException({ name }: SubscribableHandler, exception: Error): void {
+    if (!this.returnWarnings.allows(name)) return;
+    const className = tryInspect(() => printable(exception.constructor.name || 'Error')) ?? 'Error';
+    this.warn(
+      `${name} returned an error (${className}), which counts as a success; to fail the event, throw the error, and ` +
+        'let no interceptor or filter turn it into a result',
+    );
   }
 
   /** Checks a payload that was parsed without a deserializer. Warns once, since that option applies to all handlers. */

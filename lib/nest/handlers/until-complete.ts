@@ -1,7 +1,7 @@
 import { from, isObservable } from 'rxjs';
 import type { ObservableInput } from 'rxjs';
 
-import { hasBrand } from '../../core/errors/base.js';
+import { isError } from '../../core/errors/describe.js';
 
 /** The interop key of observables from other libraries, and from other copies of rxjs. */
 const observableKey = (Symbol as { readonly observable?: symbol }).observable ?? '@@observable';
@@ -10,7 +10,7 @@ const observableKey = (Symbol as { readonly observable?: symbol }).observable ??
  * Waits for the work that a handler returned: an observable until it completes, an iterator or async iterable
  * (including Node and web streams) until it ends, and recursively for the values they yield. Returns undefined for any
  * other value, and rejects if the work fails.
- * @param onException - called for a value that has an effect only if it is thrown
+ * @param onException - called for an `Error`, which has an effect only if it is thrown
  */
 export function untilComplete(result: unknown, onException: OnException): Promise<void> | undefined {
   if (typeof result !== 'object' || result === null) return undefined;
@@ -19,13 +19,11 @@ export function untilComplete(result: unknown, onException: OnException): Promis
   // An array or a map is a value; an iterator is work that is not done yet.
   if (hasMethod(result, Symbol.iterator) && hasMethod(result, 'next'))
     return untilIterated(result as Iterable<unknown>, onException);
-  for (const name of exceptionNames) if (hasBrand(result, name)) onException(name, result);
+  if (isError(result)) onException(result);
   return undefined;
 }
 
-export type OnException = (name: string, exception: object) => void;
-
-const exceptionNames = ['RetryLaterException', 'NonRetriableException'] as const;
+export type OnException = (exception: Error) => void;
 
 function untilStreamEnds(stream: object, onException: OnException): Promise<void> {
   return new Promise((resolve, reject) => {

@@ -105,7 +105,7 @@ export class HandlerFactory {
         ),
         filterWarnings: new FilterWarnings(handler.name, (text) => this.context.events.log.warn(text)),
         onAck: (delivery) => switching.checkAck(handler, delivery),
-        onReturnedException: (name) => switching.onReturnedException(handler, name),
+        onReturnedException: (exception) => switching.onReturnedException(handler, exception),
       };
       return observed;
     };

@@ -1,5 +1,7 @@
 import { once } from 'node:events';
+import { runInNewContext } from 'node:vm';
 import { Controller } from '@nestjs/common';
+import { RpcException } from '@nestjs/microservices';
 import { defineEvents, NonRetriableException, RetryLaterException } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
@@ -108,8 +110,20 @@ describe("a packet of Nest's NATS transport", () => {
 it.each([
   ['a RetryLaterException', () => new RetryLaterException(1_000)],
   ['a promise of a RetryLaterException', () => Promise.resolve(new RetryLaterException(1_000))],
-  ['an observable of a NonRetriableException', () => of(new NonRetriableException('no'))],
-])('a handler that returns %s succeeds, with one warning', async (name, handle) => {
+  ['an observable of a NonRetriableException', () => of(new NonRetriableException('secret'))],
+  ['an RpcException', () => new RpcException('secret')],
+  ['a renamed Error', () => Object.assign(new Error('secret'), { name: 'secret' })],
+  ["another realm's TypeError", () => runInNewContext('new TypeError("secret")')],
+  ['a classless Error', () => Object.setPrototypeOf(new Error('secret'), null)],
+])('a handler that returns %s succeeds, with one warning that names only the class', async (name, handle) => {
   const { warnings } = await handleTwice(handle);
-  expect(warnings()).toEqual([expect.stringMatching(`^Listener.handle returned a ${name.split(' ').at(-1)}.*throw`)]);
+  expect(warnings()).toEqual([
+    expect.stringMatching(`^Listener.handle returned an error \\(${name.split(' ').at(-1)}\\).*throw`),
+  ]);
+  expect(warnings()[0]).not.toContain('secret');
+});
+
+it('a handler that returns a result with an error in it gets no warning', async () => {
+  const { warnings } = await handleTwice(() => ({ name: 'Error', message: 'no', error: new Error('no') }));
+  expect(warnings()).toEqual([]);
 });
