@@ -1,5 +1,7 @@
 import type { HttpException } from '@nestjs/common';
+import { isDeepStrictEqual } from 'node:util';
 
+import { tryInspect } from '../../core/delivery/failures/classify-failure.js';
 import { isError, stringifyReplacingErrors } from '../../core/errors/describe.js';
 
 /** Where the context of a request keeps its exceptions. A symbol, since apps log the context as JSON. */
@@ -35,26 +37,49 @@ export function isPublicException(exception: unknown): boolean {
 export function toPublicError(thrown: unknown): unknown {
   if (!isError(thrown) || isPublicException(thrown)) return thrown;
   if (!isRpcException(thrown)) return toClientErrorReply(thrown);
-  const error = toClientErrorReply(thrown.getError());
+  const error = toClientErrorReply(tryInspect(() => (hasToJson(thrown) ? thrown.toJSON()?.error : thrown.getError())));
   return error === undefined ? undefined : { error, message: error['message'] };
 }
 
 /**
- * The fields of an `HttpException` with a status below 500, which is written for the caller; otherwise `undefined`. Its
- * cause and the errors in its response may have secrets, so the cause is left out and each error becomes `{}`.
+ * The fields of an `HttpException` with a status from 100 to 499, which is written for the caller; otherwise `undefined`.
+ * Its cause and the errors in its response may have secrets, so the cause is left out and each error becomes `{}`.
  */
 export function toClientErrorReply(exception: unknown): Readonly<Record<string, unknown>> | undefined {
   try {
-    if (!isHttpException(exception) || !(exception.getStatus() < 500)) return undefined;
-    const [response, status, name] = [exception.getResponse(), exception.getStatus(), exception.name];
+    if (!isHttpException(exception)) return undefined;
+    const [status, name] = [exception.getStatus(), exception.name];
+    if (!(status >= 100 && status < 500)) return undefined;
+    const { response, message = name } = readShownFields(exception);
     // Nest copies the message from the response.
-    const reply = { response, status, message: isError(response) ? name : exception.message, name };
+    const reply = { response, status, message: isError(exception.getResponse()) ? name : message, name };
     return JSON.parse(stringifyReplacingErrors(reply, () => ({})) ?? '') as Record<string, unknown>;
   } catch {
-    // JSON cannot carry the response.
+    // JSON cannot carry the response, or `toJSON()` has thrown.
     return undefined;
   }
 }
+
+/** An exception's `toJSON()` may mask or omit these fields. It adds none, since it may be written for a log. */
+function readShownFields(exception: HttpException): ShownFields {
+  const response = exception.getResponse();
+  if (!hasToJson(exception)) return { response, message: exception.message };
+  const shown = toFields(exception.toJSON());
+  const includesResponse = isDeepStrictEqual({ ...shown, ...toFields(response) }, shown);
+  return includesResponse ? { response, ...shown } : shown;
+}
+
+/** The fields that JSON would carry. A value without fields stands for a message. */
+function toFields(value: unknown): ShownFields {
+  const json: unknown = JSON.parse(stringifyReplacingErrors(value, () => ({})) ?? '{}');
+  return typeof json === 'object' ? { ...json } : { message: json };
+}
+
+function hasToJson(exception: object): exception is { toJSON(): ShownFields | undefined } {
+  return 'toJSON' in exception && typeof exception.toJSON === 'function';
+}
+
+type ShownFields = Readonly<Partial<Record<'response' | 'message' | 'error', unknown>>>;
 
 function isHttpException(exception: unknown): exception is HttpException {
   return isError(exception) && 'getStatus' in exception && 'getResponse' in exception;

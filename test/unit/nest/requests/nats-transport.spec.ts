@@ -129,6 +129,10 @@ const cases: Record<string, Case> = {
       name: 'HttpException',
     }),
   },
+  'an RpcException with a 404 whose toJSON() hides its response': {
+    ...throws(new RpcException(Object.assign(new NotFoundException('secret'), { toJSON: () => ({ message: 'no' }) }))),
+    ...failsWith('HttpException', { status: 404, message: 'no', name: 'NotFoundException' }),
+  },
   'an RpcException with a 500': {
     ...throws(new RpcException(new HttpException('down', 500))),
     ...failsWith('Error', internalError),
