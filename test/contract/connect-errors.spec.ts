@@ -38,6 +38,7 @@ contract('feedback while connecting and stopping', (t) => {
         expect(errors[0]).toContain(
           'by another ServerStan or ClientStan of this process, or by the same module imported twice',
         );
+        expect(errors[0]).toContain('register it once');
         await client.close();
         await connecting.catch(() => undefined);
       },

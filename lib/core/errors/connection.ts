@@ -192,7 +192,8 @@ export const publisherIdAdvice =
 
 const inThisProcess =
   ' by another ServerStan or ClientStan of this process, or by the same module imported twice; each is a separate ' +
-  `client: ${publisherIdAdvice}`;
+  'client. If a module is imported twice, register it once, in a shared module that exports it. ' +
+  `Otherwise ${publisherIdAdvice}`;
 
 const elsewhere = '; give every process a clientId of its own, or stop the other one';
 
