@@ -111,6 +111,8 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   /** Emits the current connection status, then each change. */
   override get status(): Observable<StanStatus> {
+    // After a failed start, the app may wait for the connection to publish an alert.
+    this.clientConnector.reopenIfReleased();
     // The class's type argument is `string`, since Nest's ClientsModule rejects a narrower type for a `customClass`.
     // Only a `StanStatus` is ever emitted.
     return observeStatus(super.status, this._status$) as Observable<StanStatus>;
@@ -255,12 +257,13 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   unwrap<T>(): T {
     const native = this.clientConnector.current?.driver.native();
     if (native === undefined) throw new NotConnectedError('unwrap the client');
+    this.clientConnector.markUsed();
     return native as T;
   }
 
   /** Lifecycle hook: starts connecting, without blocking the start of the application. */
   onApplicationBootstrap(): void {
-    if (this.closing === undefined) this.clientConnector.open();
+    if (this.closing === undefined) this.clientConnector.preconnect();
   }
 
   /** Lifecycle hook: closes the client, after the application's servers have closed. */

@@ -19,6 +19,8 @@ export class ClientConnector implements StateSource {
   private connection: ClientConnection | undefined;
   /** Set from a failed first connection until one succeeds. */
   private failure: ConnectFailure | undefined;
+  /** Whether the app relies on the connection. `released` is unused, and closed by `releaseIfUnused()`. */
+  private usage: 'unused' | 'released' | 'used' = 'unused';
 
   constructor(
     readonly options: ResolvedClientOptions,
@@ -32,8 +34,15 @@ export class ClientConnector implements StateSource {
 
   /** Returns the current connection. Opens one on first use, and again after one has failed to connect. */
   open(): ClientConnection {
+    this.usage = 'used';
+    return this.preconnect();
+  }
+
+  /** Like `open()`, but does not count as a use. */
+  preconnect(): ClientConnection {
     const { connection } = this;
     if (connection !== undefined) return connection;
+    if (this.usage === 'released') this.usage = 'unused';
     unregisterIdleClient(this.options.connection);
     getMetricsHooks(this.options.telemetry)?.stateSources.add(this);
     this.failure?.retry?.cancel();
@@ -56,6 +65,26 @@ export class ClientConnector implements StateSource {
       (error: unknown) => this.connection === opened && this.retryLater(opened, sinceMs, error),
     );
     return opened;
+  }
+
+  markUsed(): void {
+    this.reopenIfReleased();
+    this.usage = 'used';
+  }
+
+  /** Closes a connection that only `preconnect()` has asked for. The client stays open, and connects again on demand. */
+  async releaseIfUnused(): Promise<void> {
+    if (this.usage !== 'unused' || (this.connection ?? this.failure) === undefined) return;
+    // Without its listeners, the old connection cannot overwrite the status of the next.
+    const discarding = this.connection === undefined ? undefined : this.discard(this.connection);
+    const closing = this.close(undefined);
+    // A listener of the status may have published.
+    if (this.connection === undefined) this.usage = 'released';
+    await Promise.all([discarding, closing]);
+  }
+
+  reopenIfReleased(): void {
+    if (this.usage === 'released' && !this.client.isClosed()) this.preconnect();
   }
 
   async discard(connection: ClientConnection): Promise<void> {
@@ -94,7 +123,7 @@ export class ClientConnector implements StateSource {
     const { maxDelayMs, jitter } = this.options.connection.reconnect;
     const delayMs = backoffDelayMs({ delayMs: maxDelayMs, maxDelayMs, jitter }, 1);
     const retry = this.mayRetry(sinceMs, error)
-      ? systemClock.startTimer(delayMs, () => !this.client.isClosed() && this.open())
+      ? systemClock.startTimer(delayMs, () => !this.client.isClosed() && this.preconnect())
       : undefined;
     // A script whose `connect()` has failed exits without closing the client.
     retry?.unref();

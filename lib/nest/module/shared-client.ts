@@ -1,5 +1,5 @@
 import { Dependencies } from '@nestjs/common';
-import type { InjectionToken } from '@nestjs/common';
+import type { InjectionToken, Provider } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
 import { identity } from 'rxjs';
@@ -9,22 +9,48 @@ import { isObject } from '../../core/options/rules.js';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
-import { areRepeats } from '../patches/repeated-modules.js';
+import { areRepeats, isOrphaned } from '../patches/repeated-modules.js';
 import type { NestModule } from '../patches/repeated-modules.js';
+import { createClient } from './service-providers.js';
 
 /**
  * An app on Nest 10 may repeat a registration, and expects one client. So a repeat gets the client of an earlier
  * registration if their options are equal apart from functions, or if STAN would reject a second session with that id.
  */
-export async function shareClient(
-  own: Registration,
+export function provideSharedClient(
   token: InjectionToken,
-  moduleRef: ModuleRef,
-  container: ModulesContainer | undefined,
-): Promise<ClientStan> {
-  // On Nest 9, a lazily loaded module cannot inject the container.
-  const modules = container ?? moduleRef.get<ModulesContainer>(ModulesContainer, { strict: false });
-  const earlier = await resolveEarlierRegistrations(token, moduleRef, [...modules.values()]);
+  optionsToken: InjectionToken,
+  completeOptions: (given: StanClientOptions) => StanClientOptions,
+): Provider[] {
+  const provider: Provider = {
+    provide: token,
+    // The app may run on another copy of Nest, whose ModuleRef is another class.
+    inject: [optionsToken, markerToken, ...[ModuleRef, ModulesContainer].map((token) => ({ token, optional: true }))],
+    useFactory: async (given: StanClientOptions, marker: object, ref?: ModuleRef, container?: ModulesContainer) => {
+      const options = completeOptions(given);
+      const own = { options, client: createClient(options) };
+      // On Nest 9, a lazily loaded module cannot inject the container.
+      const modules = [...((container ?? ref?.get(ModulesContainer, { strict: false }))?.values() ?? [])];
+      const module = modules.find(({ providers }) => providers.get(markerToken)?.instance === marker);
+      if (module === undefined) return own.client;
+      const earlier = await resolveEarlierRegistrations(token, module, modules);
+      const client = shareClient(own, earlier);
+      if (client === own.client && earlier.length > 0 && isOrphaned(module, provider, modules))
+        new SafeLogger(ClientStan.name).warn(
+          `no module imports the client "${client.clientConnector.options.connection.clientId}": Nest has merged your ` +
+            "dynamic module that registers it with an earlier one, so both provide the earlier module's client; " +
+            'register it once, or give each registration its own name',
+        );
+      return client;
+    },
+  };
+  return [provider, { provide: markerToken, useFactory: () => ({}) }];
+}
+
+/** Its instance identifies a module. `ModuleRef` does not, since a test may give all modules one mock. */
+const markerToken = Symbol('nestjs-stan.moduleMarker');
+
+function shareClient(own: Registration, earlier: readonly Registration[]): ClientStan {
   const shared =
     earlier.find((other) => areEqual(other.options, own.options, omitFunctions)) ??
     earlier.find((other) => isSameStanSession(other.client, own.client));
@@ -57,28 +83,25 @@ const registrations = new WeakMap<object, Registration>();
 /** Nest resolves providers in any order, so this waits for the earlier ones. Request-scoped clients are left out. */
 async function resolveEarlierRegistrations(
   token: InjectionToken,
-  moduleRef: ModuleRef,
+  own: NestModule,
   modules: readonly NestModule[],
 ): Promise<Registration[]> {
-  const ownIndex = modules.findIndex((module) => getModuleRef(module) === moduleRef);
-  const own = modules[ownIndex];
-  if (own === undefined) return [];
-
   // Unlike `get()` and `resolve()`, `create()` waits for a dependency that is still being resolved.
   @Dependencies(token)
   class Dependent {
     constructor(readonly client: object) {}
   }
-  const repeats = modules.slice(0, ownIndex).filter((module) => areRepeats(own, module));
-  const results = await Promise.allSettled(repeats.map((module) => getModuleRef(module).create(Dependent)));
+  const repeats = modules.slice(0, modules.indexOf(own)).filter((module) => areRepeats(own, module));
+  const results = await Promise.allSettled(repeats.map((module) => createModuleRef(module).create(Dependent)));
   // Nest itself reports the failure of an earlier registration.
   return results.flatMap((result) =>
     result.status === 'rejected' ? [] : (registrations.get(result.value.client) ?? []),
   );
 }
 
-function getModuleRef(module: NestModule): ModuleRef {
-  return module.providers.get(ModuleRef)?.instance as ModuleRef;
+/** The module's own `ModuleRef` may be a test's mock. */
+function createModuleRef(module: NestModule): ModuleRef {
+  return new (module.createModuleReferenceType())();
 }
 
 const objectIds = new WeakMap<object, number>();

@@ -24,12 +24,20 @@ export const nestPatches = {
     why: 'Nest replaces every unknown error with "Internal server error" before a transport sees it',
     ifMissing: 'the constructor throws STAN_INCOMPATIBLE_DEPENDENCY',
   },
+  /** On Nest 10, `StanModule` applies it too. */
   transportStarts: {
     target: 'NestMicroservice.prototype.listen and close',
     scope: 'process',
     appliedAt: 'new ServerStan()',
     why: 'Nest does not record whether a microservice has been started',
     ifMissing: 'startService() starts a running transport again, and handlers may be logged as not subscribed',
+  },
+  bootstrapHooks: {
+    target: 'NestApplicationContext.prototype.callBootstrapHook, on Nest 10',
+    scope: 'process',
+    appliedAt: 'StanModule',
+    why: 'Nest calls no hook after an onApplicationBootstrap() has failed',
+    ifMissing: 'an unused client keeps the process alive after such a failure',
   },
   shutdownOrder: {
     target: 'NestApplicationContext.prototype.callDestroyHook and callBeforeShutdownHook; close() of the microservice',
@@ -98,7 +106,7 @@ interface NestPatch {
   readonly target: string;
   /** `app`: only objects of an app that has a `ServerStan`. */
   readonly scope: 'process' | 'app';
-  readonly appliedAt: 'import' | 'new ServerStan()' | 'registration' | 'app.init()';
+  readonly appliedAt: 'import' | 'StanModule' | 'new ServerStan()' | 'registration' | 'app.init()';
   /** Why no public API does the job. */
   readonly why: string;
   /** What happens if a version of Nest does not have the target. */

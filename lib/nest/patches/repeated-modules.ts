@@ -1,6 +1,6 @@
 // Nest 10 merges dynamic modules that have the same JSON, which omits what a factory has captured. Apps may rely on that
 // merge, so this file undoes it only for an unchanged registration, and can tell afterwards what Nest would have merged.
-import type { DynamicModule } from '@nestjs/common';
+import type { DynamicModule, Provider } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { isDeepStrictEqual } from 'node:util';
 
@@ -25,7 +25,10 @@ export function keepOnlyItselfDistinct(module: DynamicModule, hidden: unknown): 
 
   function toJSON(this: Partial<DynamicModule>): object {
     // Nest serializes a module without its class, and the modules that it imports with theirs.
-    if (this.module !== undefined) return { ...this, toJSON: undefined };
+    if (this.module !== undefined) {
+      for (const provider of module.providers ?? []) wrappedProviders.add(provider);
+      return { ...this, toJSON: undefined };
+    }
     if (isDeepStrictEqual({ ...this, module: module.module }, build())) return { ...this, toJSON: undefined, hidden };
     // This object is Nest's own copy, from which it builds the module, so the app's objects stay as they are.
     // Unlike an assignment, this does not throw if an app serializes a frozen copy itself.
@@ -40,6 +43,18 @@ export function areRepeats(first: NestModule, second: NestModule): boolean {
   const mergeKey = [...first.imports].find(({ providers }) => providers.has(mergeKeyToken));
   return mergeKey !== undefined && second.imports.has(mergeKey) && first.metatype === second.metatype;
 }
+
+/**
+ * Whether Nest has merged the app's dynamic module that imported this registration, and so dropped the import. A lazily
+ * loaded registration has no importer either, but never had one.
+ * @param provider - any provider of the registration
+ */
+export function isOrphaned(module: NestModule, provider: Provider, modules: readonly NestModule[]): boolean {
+  return wrappedProviders.has(provider) && !modules.some(({ imports }) => imports.has(module));
+}
+
+/** The providers of registrations that a dynamic module imports. */
+const wrappedProviders = new WeakSet<Provider>();
 
 // The command reads an app that has loaded another copy of this package.
 const mergeKeyToken = Symbol.for('nestjs-stan.mergeKey');

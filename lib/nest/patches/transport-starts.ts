@@ -17,7 +17,7 @@ export function patchTransportStarts(prototype: object): void {
       async function (...args) {
         const observers = observersByApp.get(this.container?.getModules?.() ?? this) ?? [];
         const key = getKey(this);
-        for (const observer of observers) observer.onStarting(getServer(this) ?? {}, starts.has(key));
+        for (const observer of observers) observer.onStarting?.(getServer(this) ?? {}, starts.has(key));
         const starting = listen.apply(this, args);
         if (!starts.has(key)) starts.set(key, starting);
         try {
@@ -66,7 +66,7 @@ export function observeTransportStarts(modules: object, observer: StartObserver)
 
 interface StartObserver {
   /** @param isRepeated - true if its microservice is already starting or running */
-  onStarting(server: TransportServer, isRepeated: boolean): void;
+  onStarting?(server: TransportServer, isRepeated: boolean): void;
   onListening(): void;
 }
 

@@ -1,9 +1,17 @@
 /* Behaviour that needs extra code on Nest 10. scripts/test-versions.mjs runs this file on that version. */
 import { Controller, Module, ValidationPipe } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common';
-import { HttpAdapterHost, LazyModuleLoader, NestFactory, REQUEST } from '@nestjs/core';
+import { HttpAdapterHost, LazyModuleLoader, ModuleRef, NestFactory, REQUEST } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { ClientStan, defineEvents, StanEventPattern, StanModule, startService, uniqueClientId } from 'nestjs-stan';
+import {
+  ClientStan,
+  defineEvents,
+  getStanClientToken,
+  StanEventPattern,
+  StanModule,
+  startService,
+  uniqueClientId,
+} from 'nestjs-stan';
 import { createAsyncApiDocument } from 'nestjs-stan/asyncapi';
 import { StanDashboardModule } from 'nestjs-stan/dashboard';
 import { jetstream } from 'nestjs-stan/jetstream';
@@ -47,7 +55,8 @@ async function injectClients(modules) {
   const app = await NestFactory.create(moduleOf({ imports }), { logger, abortOnError: false });
   const clients: ClientStan[] = modules.map((_, index) => app.get(`client ${index}`));
   cleanUpAfterTest(() => app.close());
-  return { clients, warnings: logger.lines.filter(({ text }) => text.includes('two registrations')) };
+  const findLines = (part: string) => logger.lines.map(({ text }) => text).filter((text) => text.includes(part));
+  return { app, clients, findLines, warnings: findLines('two registrations') };
 }
 
 const registerAsync = (options) => StanModule.registerAsync({ useFactory: () => options });
@@ -256,6 +265,46 @@ describe('two registrations', () => {
     expect(own.useFactory).toHaveBeenCalledTimes(nestMajor < 11 ? 1 : 2);
   });
 
+  const wrap = (stan) => ({ module, imports: [stan], exports: [StanModule] });
+  const registerWithId = (clientId: string) => registerAsync({ ...fixed, clientId });
+
+  it("get a warning if Nest 10 has merged the app's wrappers, and so left a client unused", async () => {
+    const { clients, findLines } = await injectClients(['east', 'west'].map(registerWithId).map(wrap));
+    expect([new Set(clients).size, findLines('no module imports')]).toEqual(
+      nestMajor < 11 ? [1, [expect.stringContaining('"west"')]] : [2, []],
+    );
+  });
+
+  it.each([
+    ['their wrappers share a client', () => ['east', 'east'].map(registerWithId).map(wrap)],
+    ['they have no wrappers', () => ['east', 'west'].map(registerWithId)],
+  ])('get no warning about an unused client if %s', async (_, createModules) => {
+    expect((await injectClients(createModules())).findLines('no module imports')).toEqual([]);
+  });
+
+  it('get no warning about an unused client if the second is loaded lazily', async () => {
+    const { app, findLines } = await injectClients([registerWithId('east')]);
+    await app.get(LazyModuleLoader).load(() => registerWithId('west'));
+    expect(findLines('no module imports')).toEqual([]);
+  });
+
+  it('in wrappers provide their own clients if each has a name', async () => {
+    const features = ['east', 'west'].map((name) => ({
+      module: moduleOf({}),
+      imports: [wrap(StanModule.registerAsync({ name, useFactory: () => ({ ...fixed, clientId: name }) }))],
+      providers: [{ provide: name, useExisting: getStanClientToken(name) }],
+    }));
+    const app = await createApp({ imports: features });
+    expect(app.get('east')).not.toBe(app.get('west'));
+  });
+
+  it('share a client only on Nest 10 if a test has mocked ModuleRef', async () => {
+    const imports = [registerAsync(fixed), registerAsync(fixed)];
+    const app = await Test.createTestingModule({ imports }).overrideProvider(ModuleRef).useValue({}).compile();
+    cleanUpAfterTest(() => app.close());
+    expect(new Set(app.get(ClientStan, { each: true })).size).toBe(nestMajor < 11 ? 1 : 2);
+  });
+
   it('of a subclass are one module on Nest 10', async () => {
     const useFactory = vi.fn(() => ({}));
     @Module({ providers: [{ provide: 'own', useFactory }] })
@@ -304,6 +353,16 @@ describe('on every version of Nest', () => {
     await app.init();
     await app.close();
     expect(record).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ guid: expect.any(String) }));
+  });
+
+  it('a registration in a shared module has one factory call and one client, and can be selected', async () => {
+    const useFactory = vi.fn(() => ({ clusterId: 'shop', clientId: randomUUID() }));
+    const registration = StanModule.registerAsync({ useFactory });
+    @Module({ imports: [registration], exports: [StanModule] })
+    class EventsModule {}
+    const { app, clients } = await injectClients([EventsModule, EventsModule]);
+    expect(new Set([...clients, app.select(registration).get(ClientStan, { strict: true })]).size).toBe(1);
+    expect(useFactory).toHaveBeenCalledOnce();
   });
 
   it('a frozen copy of a registration can be serialized without its class', () => {
