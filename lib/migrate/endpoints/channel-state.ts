@@ -1,6 +1,7 @@
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
-import type { Channelz } from '../../stan-monitoring/index.js';
+import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
+import type { Channelz, Serverz } from '../../stan-monitoring/index.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 import { getLastCopied, listStreams } from './copied-stream.js';
 import type { Endpoints, StanEndpoint } from './endpoints.js';
@@ -37,16 +38,15 @@ export async function readChannels({ stan, jetstream }: Endpoints): Promise<Chan
   const server = await readActiveServer(stan);
   const channels = await listChannels(stan);
   const { copies, others } = await listStreams(jetstream);
-  // Beside other channels, a finished stream may be from the migration of another system with this cluster id.
-  const own = [...copies.values()].filter(
-    ({ channel, cluster, stage }) =>
-      cluster === stan.clusterId && (stage !== 'finished' || channels.has(channel) || channels.size === 0),
-  );
+  const ofCluster = [...copies.values()].filter(({ cluster }) => cluster === stan.clusterId);
+  const missing = ofCluster.filter(({ channel }) => !channels.has(channel));
+  const lost = channels.size === 0 ? missing : await selectLost(stan, server, missing);
+  const own = [...ofCluster.filter(({ channel }) => channels.has(channel)), ...lost];
   const suspected = isLeader(server) ? own.filter((stream) => isAhead(stream, channels.get(stream.channel))) : [];
   // The copy of a busy channel is ahead of any list that was read before it.
   const current = suspected.length === 0 ? channels : await listChannels(stan);
   const diverged = new Set(suspected.filter((stream) => isAhead(stream, current.get(stream.channel))));
-  for (const { channel: name } of own) if (!channels.has(name)) channels.set(name, createEmptyChannel(name));
+  for (const { channel: name } of lost) channels.set(name, createEmptyChannel(name));
   const names = new Set(others.map(({ name }) => name));
   const getOwner = createOwnerLookup(others);
   return [...channels.values()].map((channel) => {
@@ -71,6 +71,26 @@ export const toDiverged = (state: ChannelState): ChannelState => ({
 export function isAhead(stream: CopiedStream, channel: Channelz | undefined): boolean {
   const last = channel?.last_seq ?? 0;
   return getLastCopied(stream) > last && (stream.stage !== 'finished' || last > 0);
+}
+
+/**
+ * Selects the unfinished copies whose channel this server may have lost: in a restart since the copy began, or through
+ * inactivity. The others may belong to the migration of another system with the same cluster id.
+ */
+async function selectLost(
+  { monitoring }: StanEndpoint,
+  { role, now, start_time: startedAt }: Serverz,
+  missing: readonly CopiedStream[],
+): Promise<CopiedStream[]> {
+  const unfinished = missing.filter(({ stage }) => stage !== 'finished');
+  if (unfinished.length === 0) return [];
+  // Another partition may have restarted.
+  if (role === undefined && (await monitoring.serverIds()).length > 1) return unfinished;
+  const uptimeMs = Date.parse(now) - Date.parse(startedAt);
+  const store = await monitoring.storez();
+  return unfinished.filter(
+    ({ channel, ageMs }) => uptimeMs < ageMs || getChannelLimits(store, channel).max_inactivity > 0,
+  );
 }
 
 async function listChannels({ monitoring }: StanEndpoint): Promise<Map<string, Channelz>> {

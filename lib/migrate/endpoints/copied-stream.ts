@@ -58,6 +58,8 @@ export interface CopiedStream {
   readonly messages: number;
   readonly bytes: number;
   readonly consumerCount: number;
+  /** The time since the stream was created, by its server's clock. */
+  readonly ageMs: number;
   readonly config: StreamConfig;
 }
 
@@ -70,6 +72,8 @@ export interface StreamConfig {
 }
 
 interface StreamInfo {
+  readonly created: string;
+  readonly ts: string;
   readonly config: StreamConfig;
   readonly state: {
     readonly first_seq: number;
@@ -149,7 +153,7 @@ export async function updateCopiedStream(
   return toCopiedStream(channel, await jetstream.request(`STREAM.UPDATE.${name}`, wanted));
 }
 
-export function toCopiedStream(channel: string, { config, state }: StreamInfo): CopiedStream {
+export function toCopiedStream(channel: string, { config, state, created, ts }: StreamInfo): CopiedStream {
   const { metadata = {} } = config;
   const copiedTo = metadata[metadataNames.copiedTo];
   return {
@@ -163,6 +167,7 @@ export function toCopiedStream(channel: string, { config, state }: StreamInfo): 
     messages: state.messages,
     bytes: state.bytes,
     consumerCount: state.consumer_count,
+    ageMs: Date.parse(ts) - Date.parse(created),
     copiedTo: copiedTo === undefined ? undefined : Number(copiedTo),
     numbering: Numbering.parse(metadata[metadataNames.numbering]),
   };

@@ -149,6 +149,29 @@ it('an empty server that has run since before the copied events is not taken for
   expect(await new MemoryMove(staging, move.nats).migrate('copy', '--once')).toEqual({ code: 1, output });
 });
 
+it('the copy of a missing channel belongs to a server only if it has restarted since the copy began', async () => {
+  const other = await startRealServer();
+  const { move, send } = await startMove({ clusterId: other.clusterId });
+  const listChannels = async (stan: typeof other) => {
+    const migration = MigrationFixture.between(stan, move.nats);
+    const publisher = await migration.stanDriver(fresh('publisher'));
+    await publish(publisher, 'mails', 1);
+    await publisher.close();
+    return (await migration.run(readChannels)).map(({ channel }) => channel.name);
+  };
+  await send(3);
+  // The uptime is read before the age of a stream, so it needs a lead.
+  const monitoring = new StanMonitoring({ url: other.monitoringUrl });
+  await eventually(async () => {
+    const { now, start_time: startedAt } = await monitoring.serverz();
+    return Date.parse(now) - Date.parse(startedAt) > 2_000;
+  });
+  await move.succeed('copy', '--once');
+  expect(await listChannels(other)).toEqual(['mails']);
+  await move.stan.restart({ state: 'lost' });
+  expect(await listChannels(move.stan)).toEqual(['mails', 'orders']);
+});
+
 it('a monitored server that has become a standby is not taken for one without channels', async () => {
   const topology = await startTopology('ft');
   cleanUpAfterTest(() => closeTopology(topology));
