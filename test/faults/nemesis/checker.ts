@@ -73,9 +73,8 @@ export function checkHistory(
   const runs = readRuns(history, epochs);
   const [resolved, rejected] = [of('resolved'), of('rejected')];
   const completeness = checkCompleteness(resolved, runs, epochs);
-  const resumes = resendsAfterFreeze ? of('leaderResumes') : [];
-  const mayBeResent = ({ redelivered, storedAt, startedAt }: Run): boolean =>
-    !redelivered && resumes.some(({ at }) => storedAt <= at && at <= startedAt && startedAt <= at + reach.after);
+  const resent = findResentRuns(runs, resendsAfterFreeze ? of('leaderResumes') : []);
+  const mayBeResent = (run: Run): boolean => resent.has(run);
   const checks: Check[] = [
     { name: 'every publish that resolved is handled by every subscription', violations: completeness.violations },
     {
@@ -170,6 +169,27 @@ function copiesOf(runs: readonly Run[], keyOf: (run: Run) => string): Map<string
     copies.set(keyOf(run), known.add(`${String(run.epoch)}:${String(run.sequence)}`));
   }
   return copies;
+}
+
+/**
+ * The runs that a resumed leader may have caused. It sends only the deliveries that were waiting for a quorum when it
+ * froze, so their events cannot have run long before that, and each resume explains one repeat of an event.
+ */
+function findResentRuns(runs: readonly Run[], resumes: readonly RecordOf<'leaderResumes'>[]): Set<Run> {
+  const resent = new Set<Run>();
+  for (const all of groupBy(runs, messageKey).values()) {
+    const first = all[0]!;
+    for (const { frozenAt, at } of resumes) {
+      if (first.startedAt < frozenAt - reach.before) continue;
+      const followsResume = ({ redelivered, storedAt, startedAt }: Run): boolean =>
+        !redelivered && storedAt <= at && at <= startedAt && startedAt <= at + reach.after;
+      // A first run is no repeat, but it may be out of order.
+      if (followsResume(first)) resent.add(first);
+      const repeat = all.find((run) => followsResume(run) && !resent.has(run));
+      if (repeat !== undefined) resent.add(repeat);
+    }
+  }
+  return resent;
 }
 
 function checkOrder(runs: readonly Run[], mayBeResent: (run: Run) => boolean): string[] {

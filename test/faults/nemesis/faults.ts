@@ -137,9 +137,10 @@ const freezeLeader: MakeFault = (random) => {
     targets: ['server'],
     inject: async (testbed) => {
       const leader = await testbed.topology.leader();
+      const frozenAt = Date.now();
       await leader.freeze();
       await quietFor(forMs);
-      testbed.record({ type: 'leaderResumes' });
+      testbed.record({ type: 'leaderResumes', frozenAt });
       leader.thaw();
       await testbed.topology.leader();
     },

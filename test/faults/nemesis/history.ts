@@ -27,7 +27,7 @@ export type HistoryRecord = { readonly at: number } & (
   /** The server process has exited. */
   | { readonly type: 'serverGone' }
   /** A frozen leader is about to resume. */
-  | { readonly type: 'leaderResumes' }
+  | { readonly type: 'leaderResumes'; readonly frozenAt: number }
   /** The final metrics of a consumer. */
   | CountersRecord
   /** The server confirmed that everything stored before this moment was delivered to every subscription and acked. */

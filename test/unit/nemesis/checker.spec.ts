@@ -114,7 +114,7 @@ describe('the nemesis checker', () => {
     const repeat = ({ afterMs = 0, resendsAfterFreeze = true, end = 'done', ...how }) => {
       const { records } = history()
         .handled(2, { subscription: 'watch' }, end)
-        .add({ type: 'leaderResumes' })
+        .frozeLeader(0)
         .rest(afterMs)
         .handled(2, { subscription: 'watch', storedAt: 2_000, ...how });
       return checkHistory(records, [], { resendsAfterFreeze }).checks.flatMap(({ violations }) => violations);
@@ -125,6 +125,30 @@ describe('the nemesis checker', () => {
     expect(repeat({ afterMs: 2_000, storedAt: 4_000 })).toHaveLength(2);
     expect(repeat({ redelivered: true })).toEqual([expect.stringContaining('after a run that was done')]);
     expect(repeat({ end: 'none' })).toEqual([expect.stringContaining('after a run that had not ended')]);
+  });
+
+  describe('after a frozen JetStream leader has resumed', () => {
+    const old = { storedAt: 2_000 };
+    const repeated = [expect.stringContaining('came first after'), expect.stringContaining('ran again')];
+    const check = ({ records }: HistoryWriter) =>
+      checkHistory(records, [], { resendsAfterFreeze: true }).checks.flatMap(({ violations }) => violations);
+
+    it('allows a repeat only if the event first ran around the freeze', () => {
+      expect(check(history().frozeLeader(8_000).handled(2, old))).toEqual([]);
+      expect(check(history().rest(3_000).frozeLeader(8_000).handled(2, old))).toEqual(repeated);
+      expect(check(history().rest(3_600_000).frozeLeader(8_000).handled(2, old))).toEqual(repeated);
+    });
+
+    it('allows one repeat of an event for each resume', () => {
+      expect(check(history().frozeLeader(500).handled(2, old).handled(2, old))).toEqual(repeated);
+      expect(check(history().frozeLeader(500).handled(2, old).frozeLeader(500).handled(2, old))).toEqual([]);
+    });
+
+    it('allows an event of the backlog to run late, and once more', () => {
+      const late = history().published(3).published(4).rest(60_000).handledByAll(4).frozeLeader(500);
+      expect(check(late.handledByAll(3, old).handled(3, old))).toEqual([]);
+      expect(check(late.handled(3, old))).toEqual(repeated);
+    });
   });
 
   it('detects a redelivery to another process that no fault explains', () => {

@@ -54,6 +54,11 @@ export class HistoryWriter {
     return this.add({ type: 'ack', process, incarnation, subscription, sequence });
   }
 
+  frozeLeader(forMs: number): this {
+    const frozenAt = this.clock;
+    return this.rest(forMs).add({ type: 'leaderResumes', frozenAt });
+  }
+
   restartedWithoutState(): this {
     return this.add({ type: 'serverGone' }).add({ type: 'server', server: 'S2', state: 'lost' });
   }
