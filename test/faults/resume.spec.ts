@@ -134,6 +134,29 @@ contract(
       },
     );
 
+    t.only('sessions', 'rereads all unacked events if a group without a durable was recreated past them', async () => {
+      const subject = fresh('orders');
+      const options = { queueGroup: fresh('mail'), ackWaitMs: 600_000 };
+      const handled: number[] = [];
+      let fails = true;
+      const behind = await startBehindProxy(t, subject, options, (id) => {
+        if (fails && id % 2 === 0) throw new Error('not now');
+        handled.push(id);
+      });
+      await emitAll(await t.client(), subject, upTo(6));
+      await eventually(() => expect(handled).toEqual([1, 3, 5]));
+
+      await behind.loseSession();
+      await t.broker.kill();
+      await t.broker.restart({ state: 'kept' });
+      // A client with the same id ends the old session, and the server deletes the group with its last member.
+      await (await t.rawClient(behind.app.clientId)).close();
+      await t.app({ controllers: [listenerFor(subject, options, () => undefined)] });
+      fails = false;
+      await behind.regainSession();
+      await eventually(() => expect(handled).toEqual([1, 3, 5, 0, 2, 4]));
+    });
+
     it('F48 lets a running handler finish, and acks its event in the next session without rerunning it', async () => {
       const subject = fresh('orders');
       const [started, mayEnd] = [latch(), latch()];

@@ -268,9 +268,9 @@ describe('a subscription in a later session', () => {
 });
 
 describe('a queue group without a durable, after a possible server restart', () => {
-  async function startProbing() {
+  async function startProbing(sequences = [5]) {
     const { harness, session, native } = await createAttachedHarness({ queueGroup: 'mail' });
-    session.nats.receive(native.inboxSub, event(5, 'a'));
+    for (const sequence of sequences) session.nats.receive(native.inboxSub, event(sequence, 'a'));
     const next = await SessionHarness.opened({ possibleRestartCount: 1 });
     const attaching = captureFailure(harness.subscription.attach(next.session));
     return { harness, next, attaching, probe: next.client.subscriptions[0]! };
@@ -295,8 +295,8 @@ describe('a queue group without a durable, after a possible server restart', () 
     expect(harness.serverChanges).toEqual([isAnother]);
   });
 
-  async function rejoin() {
-    const { harness, next, attaching, probe } = await startProbing();
+  async function rejoin(unacked = [5]) {
+    const { harness, next, attaching, probe } = await startProbing(unacked);
     next.nats.receive(probe.inboxSub, event(5, 'a'));
     probe.emit('ready');
     await nextTurn();
@@ -305,7 +305,7 @@ describe('a queue group without a durable, after a possible server restart', () 
     next.client.subscriptions[1]!.emit('ready');
     await nextTurn();
     const [, member, reader] = next.client.subscriptions;
-    expect([reader?.queueGroup, reader?.options['StartAtSequence']]).toEqual([undefined, 5]);
+    expect([reader?.queueGroup, reader?.options['StartAtSequence']]).toEqual([undefined, Math.min(...unacked)]);
     reader!.emit('ready');
     await attaching;
     return { harness, nats: next.nats, member: member!, reader: reader! };
@@ -318,6 +318,19 @@ describe('a queue group without a durable, after a possible server restart', () 
     await nextTurn();
     expect([harness.payloads, reader.closeCount]).toEqual([['a', 'a'], 0]);
     expect(harness.messages[1]!.ack()).toBe(true);
+    await eventually(() => expect(reader.closeCount).toBe(1));
+  });
+
+  it('rereads each of several unacked events, from the lowest sequence, until all are acked', async () => {
+    const { harness, nats, reader } = await rejoin([3, 1, 5]);
+    for (const sequence of [1, 2, 3, 4, 5, 6]) nats.receive(reader.inboxSub, event(sequence, 'a'));
+    const reread = harness.messages.slice(3);
+    expect(reread.map(({ sequence }) => sequence)).toEqual([1, 3, 5]);
+    for (const message of reread.toReversed()) {
+      await nextTurn();
+      expect(reader.closeCount).toBe(0);
+      message.ack();
+    }
     await eventually(() => expect(reader.closeCount).toBe(1));
   });
 
