@@ -1,10 +1,16 @@
 // @module-tag slow
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
+import { nextTurn } from '../../../support/wait.js';
 import { encode, StanPeer } from '../support/stan-peer.js';
 import { NatsPeer } from '../support/nats-peer.js';
 import { startBroker } from '../support/test-broker.js';
+
+const mebibyte = 2 ** 20;
 
 const subjects = [
   '_STAN.discover.test-cluster',
@@ -92,14 +98,24 @@ describe('malformed input', () => {
     expect(await good.publish('x')).toBe('');
   });
 
-  it('with an endless line or payload uses bounded memory', async () => {
+  it.each([
+    ['an endless line', 'PUB ', 'maximum control line exceeded'],
+    ['a payload that exceeds its declared size', 'PUB x 1024\r\n', 'Unknown Protocol Operation'],
+    ['a payload with a huge declared size', 'PUB x 100000000\r\n', 'Maximum Payload Violation'],
+  ])('with %s uses bounded memory', async (_what, start, error) => {
     const broker = await startBroker({ maxPayloadBytes: 1_024 });
     const good = await StanPeer.connected('good', broker);
     const flood = NatsPeer.to(broker);
-    flood.send('PUB x 1024\r\n');
-    for (let i = 0; i < 1_000; i += 1) flood.send(Buffer.alloc(1_024, 65));
+    await flood.flush();
+    const bytesBefore = measureBufferBytes();
+    flood.send(start);
+    for (let sent = 0; sent < 32 && !flood.isEnded; sent += 1) {
+      flood.send(Buffer.alloc(mebibyte, 'A'));
+      await nextTurn();
+    }
+    expect(measureBufferBytes() - bytesBefore).toBeLessThan(8 * mebibyte);
     await flood.ended();
-    expect(flood.errors).toEqual(["-ERR 'Unknown Protocol Operation'"]);
+    expect(flood.errors).toEqual([`-ERR '${error}'`]);
     expect(await good.publish('x')).toBe('');
   });
 
@@ -120,3 +136,10 @@ describe('malformed input', () => {
     await talker.flush();
   });
 });
+
+function measureBufferBytes(): number {
+  setFlagsFromString('--expose-gc');
+  // V8 frees buffers in the background, and finishes that before its next collection.
+  runInNewContext('gc(); gc()');
+  return process.memoryUsage().arrayBuffers;
+}

@@ -66,9 +66,19 @@ describe("an application's logger", () => {
     expect(stack).toMatch(/^Error: b\\nc\n {4}at /);
   });
 
-  it('can be disabled', () => {
+  it('can be disabled, after which nothing is printed', () => {
+    const writes = [process.stdout, process.stderr].map((stream) => vi.spyOn(stream, 'write').mockReturnValue(true));
+    const logger = new SafeLogger('ServerStan');
+    const countPrinted = () => {
+      for (const write of writes) write.mockClear();
+      for (const level of levels) logger[level]('a line');
+      return writes.flatMap(({ mock }) => mock.calls).length;
+    };
+    Logger.overrideLogger(new ConsoleLogger());
+    expect(countPrinted()).toBeGreaterThan(0);
     Logger.overrideLogger(false);
-    expect(() => new SafeLogger('ServerStan').log('a line')).not.toThrow();
+    expect(countPrinted()).toBe(0);
+    expect(warnings).toEqual([]);
   });
 });
 
