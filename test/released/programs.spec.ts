@@ -33,6 +33,7 @@ const programs = [
   ...['groups', 'requests', 'stores', 'reports', 'types'].map((name) => ({ release: '0.5.0', name })),
   ...['emit', 'search', 'outbox', 'nest', 'types'].map((name) => ({ release: '0.6.0', name })),
   ...['outbox', 'errors', 'versions', 'types'].map((name) => ({ release: '0.7.0', name })),
+  ...['replies', 'dead-letters', 'context'].map((name) => ({ release: '1.0.0-rc.1', name })),
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
