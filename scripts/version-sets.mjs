@@ -23,11 +23,18 @@ const stackTests = [
   ...[
     'server-restart',
     'resume',
+    'signals',
     'unstored-state',
     'jetstream-consumers',
     'jetstream-maintenance',
     'stan-maintenance',
   ].map((name) => `test/faults/${name}`),
+];
+
+const delayedEventTests = [
+  ...selectProjects('contract-jetstream', 'faults-jetstream', 'faults-real'),
+  'test/contract/jetstream/delayed-',
+  'test/faults/delayed-events',
 ];
 
 const peerTests = [
@@ -69,6 +76,8 @@ const onNewestNode = { programs: { node: stacks.newest.node } };
 export const versionSets = {
   ...Object.fromEntries(Object.entries(stacks).map(([name, stack]) => [`stack-${name}`, createStackSet(stack)])),
   'nest-10': createNestSet(stacks.common.nest),
+  // The oldest server that delivers delayed events at least once. docs/reference/support.md names it.
+  'delayed-events': { programs: { nats: '2.14.0' }, packages: {}, tests: delayedEventTests },
 
   'peers-nest-10': createNestSet('10.0.0', [...nestTests, 'test/unit/testing/', 'test/contract/']),
   'peers-nest-11': createNestSet('11.0.0'),

@@ -1,5 +1,8 @@
 import { spawn } from 'node:child_process';
-import { join } from 'node:path';
+import { cp, mkdtemp } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { versionAbove } from '../../lib/core/errors/installed-version.js';
 import type { BrokerRow } from './brokers.js';
 import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { bundleProgram } from './processes/bundle.js';
@@ -22,6 +25,10 @@ export interface ServiceProcessOptions {
   readonly failEvery?: number;
   /** Events are `{ id, expiresAt }`, and are handled when that time has come. */
   readonly waitsUntilDue?: boolean;
+  /** Handlers begin their work only when the process gets SIGTERM. */
+  readonly waitsForSigterm?: boolean;
+  /** Starts an HTTP app with `StanModule.forRoot()` and `startService()`, instead of a microservice. */
+  readonly usesModule?: boolean;
 }
 
 /** A handler has started, finished or failed, in wall time. */
@@ -32,10 +39,13 @@ export interface HandlerReport {
   readonly atMs: number;
   /** With `waitsUntilDue`. */
   readonly lateMs?: number;
+  /** With `waitsForSigterm`: Nest has called the controller's `onModuleDestroy()`. */
+  readonly destroyed?: true;
 }
 
 /** A Nest service in a process of its own. */
 export interface ServiceProcess {
+  readonly nestVersion: string | undefined;
   /** Events whose handler has begun, in order. */
   readonly started: readonly number[];
   /** Events whose handler has finished, in order. */
@@ -51,14 +61,17 @@ export interface ServiceProcess {
   ended(): Promise<number | NodeJS.Signals>;
 }
 
+let preparedProgram: Promise<string> | undefined;
+
 /** Starts the service from the built package (`npm run build` first) and waits until it listens. */
 export async function startServiceProcess(options: ServiceProcessOptions): Promise<ServiceProcess> {
-  const program = await bundleProgram(join(import.meta.dirname, 'processes', 'consumer.mjs'));
+  const program = await (preparedProgram ??= prepareProgram());
   const child = spawn(process.execPath, [program, JSON.stringify(options)], { stdio: ['pipe', 'pipe', 'pipe'] });
   const output: string[] = [];
   const [started, done]: [number[], number[]] = [[], []];
   const facts: HandlerReport[] = [];
   let isReady = false;
+  let nestUrl = '';
   let rest = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => output.push(text));
   child.stdout.setEncoding('utf8').on('data', (text: string) => {
@@ -68,8 +81,9 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
       output.push(line);
       // Nest's warnings go to stdout as well.
       if (!line.startsWith('{')) continue;
-      const fact = JSON.parse(line) as HandlerReport & { readonly ready?: true };
+      const fact = JSON.parse(line) as HandlerReport & { readonly ready?: true; readonly nestUrl?: string };
       isReady ||= fact.ready === true;
+      nestUrl = fact.nestUrl ?? nestUrl;
       if (fact.ready !== true) facts.push(fact);
       if (fact.started !== undefined) started.push(fact.started);
       if (fact.done !== undefined) done.push(fact.done);
@@ -91,6 +105,7 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
     { what: `${options.clientId} to listen`, timeoutMs: 90_000 },
   );
   return {
+    nestVersion: versionAbove(dirname(fileURLToPath(nestUrl)), '@nestjs/microservices'),
     started,
     done,
     facts,
@@ -101,4 +116,16 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
     close: () => void child.stdin.write('close\n'),
     ended: () => withDeadline(exit, { what: `${options.clientId} to exit`, timeoutMs: 20_000 }),
   };
+}
+
+/** If scripts/test-versions.mjs has installed other packages, the program and the build are copied to where Node finds them. */
+async function prepareProgram(): Promise<string> {
+  const root = join(import.meta.dirname, '..', '..');
+  const program = 'test/support/processes/consumer.mjs';
+  const otherVersions = process.env['TEST_DEPENDENCIES'];
+  if (otherVersions === undefined) return bundleProgram(join(root, program));
+  const copy = await mkdtemp(join(otherVersions, 'service-'));
+  for (const path of ['package.json', 'dist', program])
+    await cp(join(root, path), join(copy, path), { recursive: true });
+  return join(copy, program);
 }

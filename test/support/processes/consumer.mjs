@@ -1,11 +1,11 @@
 // A Nest service on the built package: `node consumer.mjs '{"url":…,"subject":…}'`. Prints JSON lines: {"ready":true},
-// {"started":id}, {"done":id}, {"failed":id}. Closes when it reads "close" on stdin.
+// {"started":id}, {"done":id}, {"failed":id}, {"destroyed":true}. Closes when it reads "close" on stdin.
 import 'reflect-metadata';
 import { createInterface } from 'node:readline';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Payload } from '@nestjs/microservices';
-import { durableQueue, RetryLaterException, ServerStan, StanEventPattern } from 'nestjs-stan';
+import { durableQueue, RetryLaterException, ServerStan, StanEventPattern, StanModule, startService } from 'nestjs-stan';
 
 const {
   url,
@@ -18,6 +18,8 @@ const {
   laneCount,
   failEvery,
   waitsUntilDue = false,
+  waitsForSigterm = false,
+  usesModule = false,
   ...more
 } = JSON.parse(process.argv[2]);
 const driver = more.broker === 'jetstream' ? (await import('nestjs-stan/jetstream')).jetstream() : undefined;
@@ -33,6 +35,7 @@ class Listener {
     tell({ started: id });
     const leftMs = waitsUntilDue ? Date.parse(event.expiresAt) - Date.now() : 0;
     if (leftMs > 0) throw new RetryLaterException(leftMs);
+    if (waitsForSigterm) await new Promise((resolve) => process.once('SIGTERM', resolve));
     await new Promise((resolve) => setTimeout(resolve, workMs));
     if (id % failEvery === 0 && !failed.has(id)) {
       failed.add(id);
@@ -40,6 +43,10 @@ class Listener {
       throw new Error('as it was told to');
     }
     tell({ done: id, ...(waitsUntilDue && { lateMs: -leftMs }) });
+  }
+
+  onModuleDestroy() {
+    if (waitsForSigterm) tell({ destroyed: true });
   }
 }
 Payload()(Listener.prototype, 'handle', 0);
@@ -51,13 +58,21 @@ StanEventPattern(subject, { ...durableQueue(group), lane, ...subscription })(
 );
 Controller()(Listener);
 
+const connection = { clusterId, clientId, servers: url, driver };
+const imports = usesModule ? [StanModule.forRoot({ ...connection, service: group })] : [];
 class Service {}
-Module({ controllers: [Listener] })(Service);
+Module({ imports, controllers: [Listener] })(Service);
 
-const strategy = new ServerStan({ clusterId, clientId, servers: url, driver });
-const app = await NestFactory.createMicroservice(Service, { strategy, logger: ['error', 'warn', 'fatal'] });
-app.enableShutdownHooks();
-await app.listen();
+const logger = ['error', 'warn', 'fatal'];
+let app;
+if (usesModule) {
+  app = await NestFactory.create(Service, { logger });
+  await startService(app, 0, '127.0.0.1');
+} else {
+  app = await NestFactory.createMicroservice(Service, { strategy: new ServerStan(connection), logger });
+  app.enableShutdownHooks();
+  await app.listen();
+}
 const input = createInterface({ input: process.stdin });
 input.once('line', () => {
   input.close();
@@ -65,4 +80,4 @@ input.once('line', () => {
   void app.close().then(() => tell({ closed: true }));
 });
 process.stdin.unref();
-tell({ ready: true });
+tell({ ready: true, nestUrl: import.meta.resolve('@nestjs/microservices') });
