@@ -1,10 +1,10 @@
-// One project for each folder of test/ and kind of broker. `npm test` leaves out the slow files with `--mode quick`.
+// One project for each folder of test/ and kind of broker. `--mode quick` and `--mode gate` leave out some files.
 import type { ProjectConfig } from 'vitest/node';
 import { defineConfig } from 'vitest/config';
 import LongestFilesFirst from './test/support/longest-files-first.js';
 import { moduleCache, resolveImports } from './test/support/resolve-imports.js';
 import ShuffledFiles from './test/support/shuffled-files.js';
-import { findSlowFiles } from './test/support/slow-files.js';
+import { findTestFiles } from './test/support/slow-files.js';
 
 const realOnly = '**/*.real.spec.ts';
 const jetStreamOnly = 'test/contract/jetstream/**';
@@ -36,8 +36,17 @@ const projects: Record<string, ProjectConfig & { folder?: string; brokers?: stri
   stress: { brokers: 'embedded,real', testTimeout: 1_200_000, fileParallelism: false },
 };
 
+const files = findTestFiles();
+
+function listOmittedFiles(mode: string, project: string): string[] {
+  if (mode === 'quick') return files.slow;
+  // The gate begins with `npm test`, which runs the quick files of these projects.
+  if (mode === 'gate' && ['unit', 'e2e'].includes(project)) return files.quick;
+  if (mode === 'gate' && project === 'contract-embedded-jetstream') return files.slow;
+  return [];
+}
+
 export default defineConfig(({ mode }) => {
-  const slowFiles = mode === 'quick' ? findSlowFiles() : [];
   return {
     test: {
       reporters: ['default', './scripts/test-reporter.mjs'],
@@ -57,7 +66,7 @@ export default defineConfig(({ mode }) => {
           hookTimeout: 60_000,
           ...test,
           setupFiles: ['reflect-metadata', 'test/support/restore-env.setup.ts', test.setupFiles ?? []].flat(),
-          exclude: [...(test.exclude ?? []), ...slowFiles],
+          exclude: [...(test.exclude ?? []), ...listOmittedFiles(mode, name)],
         },
       })),
     },

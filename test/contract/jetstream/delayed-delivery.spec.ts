@@ -1,3 +1,4 @@
+// @module-tag slow
 // What keeps an acknowledged delayed event from getting lost: the durable source, its audit, and the checks before a publish.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

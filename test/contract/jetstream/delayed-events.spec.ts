@@ -1,3 +1,4 @@
+// @module-tag slow
 // Delayed events: the server stores them, and moves them to their stream when they are due.
 import type { StreamConfig } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';

@@ -1,3 +1,4 @@
+// @module-tag slow
 // JetStream's other acknowledgements: nak with a delay, and in progress.
 import type { Msg, NatsConnection } from '@nats-io/transport-node';
 import { durableQueue, RetryLaterException } from 'nestjs-stan';

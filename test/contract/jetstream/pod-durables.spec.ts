@@ -1,3 +1,4 @@
+// @module-tag slow
 import { NonRetriableException, replaySubject } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import type { JetStreamOptions } from 'nestjs-stan/jetstream';

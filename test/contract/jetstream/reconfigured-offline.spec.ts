@@ -1,3 +1,4 @@
+// @module-tag slow
 // Operators move subjects and reset consumers and streams while a service is stopped or disconnected.
 import { durableQueue } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';

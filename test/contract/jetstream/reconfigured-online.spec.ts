@@ -1,3 +1,4 @@
+// @module-tag slow
 // Operators change or reset streams and consumers under running services. Events must still be handled, or the log must
 // say why not.
 import { durableQueue } from 'nestjs-stan';
