@@ -13,7 +13,7 @@ const leakCheck = 'test/support/leak-check.setup.ts';
 // A timeout only ends a test that hangs. Without `isolate`, a worker loads Nest and the library once for all its files.
 const contract = { folder: 'contract', isolate: false };
 const faults = { folder: 'faults', testTimeout: 300_000, isolate: false };
-const e2e = { testTimeout: 240_000, isolate: false };
+const e2e = { folder: 'e2e', testTimeout: 240_000, isolate: false };
 // The SQL store of `TEST_STORE=sql` needs the longer timeout [STAN-SQL-1].
 const onStan = { brokers: 'real', testTimeout: 300_000, globalSetup: 'test/support/postgres/sql-store.setup.ts' };
 
@@ -38,11 +38,13 @@ const projects: Record<string, ProjectConfig & { folder?: string; brokers?: stri
 
 const files = findTestFiles();
 
-function listOmittedFiles(mode: string, project: string): string[] {
-  if (mode === 'quick') return files.slow;
+function listOmittedFiles(mode: string, project: string, folder: string): string[] {
+  // Hundreds of needless patterns would delay the start by seconds.
+  const isOwn = (path: string) => path.startsWith(`test/${folder}/`) || path.startsWith('sample-app/');
+  if (mode === 'quick') return files.slow.filter(isOwn);
   // The gate begins with `npm test`, which runs the quick files of these projects.
-  if (mode === 'gate' && ['unit', 'e2e'].includes(project)) return files.quick;
-  if (mode === 'gate' && project === 'contract-embedded-jetstream') return files.slow;
+  if (mode === 'gate' && ['unit', 'e2e'].includes(project)) return files.quick.filter(isOwn);
+  if (mode === 'gate' && project === 'contract-embedded-jetstream') return files.slow.filter(isOwn);
   return [];
 }
 
@@ -66,7 +68,7 @@ export default defineConfig(({ mode }) => {
           hookTimeout: 60_000,
           ...test,
           setupFiles: ['reflect-metadata', 'test/support/restore-env.setup.ts', test.setupFiles ?? []].flat(),
-          exclude: [...(test.exclude ?? []), ...listOmittedFiles(mode, name)],
+          exclude: [...(test.exclude ?? []), ...listOmittedFiles(mode, name, folder)],
         },
       })),
     },
