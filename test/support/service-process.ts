@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process';
-import { cp, mkdtemp } from 'node:fs/promises';
+import { cpSync, mkdtempSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { versionAbove } from '../../lib/core/errors/installed-version.js';
@@ -124,8 +124,8 @@ async function prepareProgram(): Promise<string> {
   const program = 'test/support/processes/consumer.mjs';
   const otherVersions = process.env['TEST_DEPENDENCIES'];
   if (otherVersions === undefined) return bundleProgram(join(root, program));
-  const copy = await mkdtemp(join(otherVersions, 'service-'));
-  for (const path of ['package.json', 'dist', program])
-    await cp(join(root, path), join(copy, path), { recursive: true });
+  const copy = mkdtempSync(join(otherVersions, 'service-'));
+  for (const path of ['package.json', 'dist/lib', program])
+    cpSync(join(root, path), join(copy, path), { recursive: true });
   return join(copy, program);
 }
