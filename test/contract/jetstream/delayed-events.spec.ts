@@ -190,7 +190,8 @@ contract(
           server: { driver },
           controllers: [listenerFor(subject, durableQueue('orders'), (id, context) => seen.add(id, context))],
         });
-        await eventually(() => expect(seen.data).toEqual([2]));
+        // If the source looks for its consumer before the emit has created it, nats-server 2.14 retries after 40 s.
+        await eventually(() => expect(seen.data).toEqual([2]), { timeoutMs: 90_000 });
       });
     });
 
