@@ -1,8 +1,8 @@
 import { once } from 'node:events';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import { afterAll, describe, expect, it } from 'vitest';
 
+import { nextTurn } from '../../../support/wait.js';
 import { runSimulation } from './run-simulation.js';
 import { VirtualNetwork } from './virtual-network.js';
 import { elapse } from './virtual-time.js';
