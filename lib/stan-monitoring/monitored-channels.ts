@@ -1,3 +1,4 @@
+import { MonitoringError } from '../core/errors/stores-and-tools.js';
 import { probeAckWaitSecs } from '../core/reports/channel-info.js';
 import type { ChannelInfo, ChannelSource, SubscriptionDetails } from '../core/reports/channel-info.js';
 import type { StanMonitoring } from './stan-monitoring.js';
@@ -26,7 +27,13 @@ export class MonitoredChannels implements ChannelSource {
   }
 
   private async checkStandby(): Promise<void> {
-    if (this.onStandby !== 'ignore' && isStandby(await this.monitoring.serverz())) this.onStandby(standbyMessage);
+    if (this.onStandby === 'ignore') return;
+    const server = await this.monitoring.serverz().catch((error: unknown) => {
+      // A proxy may expose only the channels.
+      if (error instanceof MonitoringError && error.status !== undefined && error.status < 500) return undefined;
+      throw error;
+    });
+    if (server !== undefined && isStandby(server)) this.onStandby(standbyMessage);
   }
 }
 

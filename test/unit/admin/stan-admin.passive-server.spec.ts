@@ -9,11 +9,12 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { runCommand } from '../../support/run-command.js';
 
 /** The monitoring port of a STAN server. It returns one body with the fields of all endpoints. */
-async function serveMonitoring(serverz: object): Promise<string> {
+async function serveMonitoring(serverz: object | undefined): Promise<string> {
   const limits = { max_channels: 100, max_msgs: 0, max_bytes: 0, max_age: 0, max_inactivity: 0 };
   const body = { cluster_id: 'c', server_id: 'a', version: '0.25.6', type: 'FILE', limits, total: 0, ...serverz };
   const server = createServer((request, response) => {
     if (request.url?.includes('channel=') === true) return void response.writeHead(404).end('Channel not found');
+    if (serverz === undefined && request.url?.includes('serverz') === true) return void response.writeHead(403).end();
     // As on STAN 0.17.
     response.statusCode = request.url?.includes('isFTActive') === true ? 404 : 200;
     response.end(JSON.stringify(body));
@@ -92,6 +93,15 @@ describe('when only a standby is monitored', () => {
   it('an active server without channels still passes a threshold', async () => {
     expect(await run('lag --above 10 --json', 'FT_ACTIVE')).toMatchObject({ exitCode: 0, err: '' });
   });
+});
+
+it('lists channels through a proxy that forbids the endpoint serverz', async () => {
+  const broker = await StanBroker.start({ port: 0 });
+  cleanUpAfterTest(() => broker.stop());
+  const { url, clusterId } = broker;
+  const monitoringUrl = `http://${await serveMonitoring(undefined)}`;
+  const result = await runCommand({ url, clusterId, monitoringUrl, cliEnv: {} }, 'channels', '--json');
+  expect(result).toMatchObject({ exitCode: 0, err: '' });
 });
 
 it.each([
