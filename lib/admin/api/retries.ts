@@ -30,7 +30,7 @@ export interface RetryRequest {
   readonly key?: string | undefined;
   /** Any of these keys. */
   readonly keys?: readonly string[] | undefined;
-  /** If events of several subjects have one of these sequences, an action also needs `subject`. */
+  /** If events of several subjects have one of these sequences, `deadLetter()` also needs `subject`. */
   readonly sequences?: readonly number[] | undefined;
   /** Text to find in subject, key or error, ignoring case. */
   readonly q?: string | undefined;

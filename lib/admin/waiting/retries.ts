@@ -138,6 +138,7 @@ export class Retries implements Api.StanAdminRetries {
     };
     const givenUp: string[] = [];
     let wasThrottled = false;
+    let ambiguity: string | undefined;
     try {
       const matches = this.toFilter(request);
       const selections = new Map<(typeof sources)[number], StoredRetry[]>();
@@ -147,7 +148,11 @@ export class Retries implements Api.StanAdminRetries {
         const records = index.records.filter((stored) => matches(stored) && includes(group, stored.record.subject));
         selections.set(source, await stream.omitAcked(records));
       }
-      assertUnambiguous(request.sequences ?? [], [...selections.values()].flat());
+      ambiguity = describeAmbiguity(request.sequences ?? [], [...selections.values()].flat());
+      if (ambiguity !== undefined && deadLetterBy !== undefined)
+        throw new AdminError('STAN_REJECTED', `${ambiguity}: choose one with subject; nothing was changed`, {
+          commandMessage: `${ambiguity}: choose one with --subject; nothing was changed`,
+        });
       for (const [source, selected] of selections) {
         const { group } = source;
         const throttles = deadLetterBy === undefined ? selectThrottles(request, group, selected) : [];
@@ -170,6 +175,7 @@ export class Retries implements Api.StanAdminRetries {
     }
     const { done, due, kept, remaining } = counts;
     const warnings = [
+      ...(ambiguity === undefined ? [] : [`${ambiguity}, so all of these events were selected`]),
       ...(wasThrottled ? [`ended a throttle of "${request.service}"`] : []),
       ...(due > 0
         ? [`skipped ${formatCount(due, 'event')} that may be running, because the retry is already due`]
@@ -277,20 +283,16 @@ const requestRules = { ...filterRules, service: is.required(name) };
 
 /**
  * Each stream counts from 1, so events of several subjects can have one sequence. A caller that passes the sequences of a
- * whole list names it once for each of them.
- * @throws AdminError (STAN_REJECTED) if a sequence selects more subjects than that
+ * whole list names it once for each of them, which is not ambiguous.
  */
-function assertUnambiguous(sequences: readonly number[], selected: readonly StoredRetry[]): void {
+function describeAmbiguity(sequences: readonly number[], selected: readonly StoredRetry[]): string | undefined {
   const named = new Map<number, { count: number; subjects: Set<string> }>();
   for (const sequence of sequences)
     named.set(sequence, { count: (named.get(sequence)?.count ?? 0) + 1, subjects: new Set() });
   for (const { record } of selected) named.get(record.sequence)?.subjects.add(`"${record.subject}"`);
-  for (const [sequence, { count, subjects }] of named) {
-    if (subjects.size <= count) continue;
-    const describe = (option: string): string =>
-      `${listed([...subjects].sort())} each have a waiting event ${sequence}: choose one with ${option}; nothing was changed`;
-    throw new AdminError('STAN_REJECTED', describe('subject'), { commandMessage: describe('--subject') });
-  }
+  for (const [sequence, { count, subjects }] of named)
+    if (subjects.size > count) return `${listed([...subjects].sort())} each have a waiting event ${sequence}`;
+  return undefined;
 }
 
 /**

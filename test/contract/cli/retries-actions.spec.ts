@@ -32,9 +32,19 @@ contract(
       return { service, subjects, state, retries: admin.retries };
     }
 
-    it.each(['retry', 'dead-letter'])('%s asks for the subject if two subjects have a sequence', async (action) => {
+    it('retry warns, and retries both events, if two subjects have a sequence', async () => {
+      const { service } = await startWithBackoffs(1);
+      expect(await runCommand(t.broker, 'retries', 'retry', '1', '--service', service)).toMatchObject({
+        exitCode: 0,
+        out: expect.stringMatching(/^2 events /),
+        err: expect.stringMatching(/mail.*payout/),
+      });
+    });
+
+    it('dead-letter asks for the subject if two subjects have a sequence', async () => {
       const { service, subjects } = await startWithBackoffs(1);
-      const run = (...argv: string[]) => runCommand(t.broker, 'retries', action, '1', '--service', service, ...argv);
+      const run = (...argv: string[]) =>
+        runCommand(t.broker, 'retries', 'dead-letter', '1', '--service', service, ...argv);
       expect(await run()).toMatchObject({ exitCode: 2, err: expect.stringMatching(/mail.*payout.*--subject/) });
       for (const subject of subjects) expect((await run('--subject', subject)).out).toMatch(/^1 event /);
     });
@@ -42,7 +52,7 @@ contract(
     it('accepts the sequences of a whole list, which names a sequence once per subject', async () => {
       const { service, retries } = await startWithBackoffs(1);
       const sequences = (await retries.list({ service })).items.map(({ sequence }) => sequence);
-      expect(await retries.retry({ service, sequences })).toMatchObject({ done: 2 });
+      expect(await retries.deadLetter({ service, sequences })).toMatchObject({ done: 2 });
     });
 
     it('finishes the events that it has begun when it is interrupted, so that a repeat reaches the rest', async () => {
