@@ -71,8 +71,12 @@ export async function forget(context: AdminContext, request: ForgetRequest): Pro
   };
   const prepare = async (): Promise<RemovalPlan> => {
     const plan = await planRemoval(session, wanted);
-    if (withRecords) await assertOwnRecords(context, plan.ofOtherServices, consumers);
-    return plan;
+    if (!hasRecords) return plan;
+    for (const other of plan.ofOtherServices) await assertRecordsUnused(context, other);
+    const shared = plan.ofOtherServices.map(
+      (other) => `${describeNameClash(other)}: if it uses this event store, its records are deleted too`,
+    );
+    return { ...plan, warnings: [...plan.warnings, ...new Set(shared)] };
   };
   const shown = request.confirm === undefined ? undefined : await prepare();
   if (shown !== undefined) await request.confirm?.(toResult(shown));
@@ -116,29 +120,31 @@ async function countRecords({ stores }: AdminContext, selectors: readonly Servic
 
 /**
  * A store keeps records under the name of their group, so two services with one group name and one store share them.
- * Inbox ids are kept by subject, which shows their service. Versions are not.
+ * Inbox ids and parked events have a subject, which shows their service. Versions do not, so they prove nothing.
+ * @throws AdminError if the other service is running, and a store has records of its subscription
  */
-async function assertOwnRecords(
-  context: AdminContext,
-  ofOtherServices: readonly SubscriptionDetails[],
-  consumers: readonly string[],
-): Promise<void> {
-  for (const group of new Set(ofOtherServices.map(getServiceName))) {
-    if (consumers.includes(group)) continue;
-    const subjects = ofOtherServices.filter((one) => getServiceName(one) === group).map(({ subject }) => subject);
-    const { versions, parked } = await countRecords(context, [{ service: group, consumers: [] }]);
-    const inboxes = subjects.map((subject) => `${group}/${subject}`);
-    const selectors = inboxes.map((name) => ({ service: name, consumers: [group, name, name + runsSuffix] }));
-    const { inbox, runs } = await countRecords(context, selectors);
-    if (versions + parked + inbox + runs === 0) continue;
-    const problem =
-      `another service reads ${listed(subjects.map((subject) => `"${subject}"`))} in a group that is also named ` +
-      `"${group}", so the records of that name may be its own; nothing was changed. To rebuild both, forget its group ` +
-      'first. If it does not use this event store, add';
-    throw new AdminError('STAN_REJECTED', `${problem} "${group}" to "consumers"`, {
-      commandMessage: `${problem} ${formatShellOption('consumer', group)}`,
-    });
+async function assertRecordsUnused(context: AdminContext, other: SubscriptionDetails): Promise<void> {
+  const [group, subject] = [getServiceName(other), other.subject];
+  const name = `${group}/${subject}`;
+  const { inbox, runs } = await countRecords(context, [{ service: name, consumers: [name, name + runsSuffix] }]);
+  let count = inbox + runs;
+  for (const store of context.stores)
+    count += (await store.read((admin) => admin.listParked({ consumer: group, subject }, 1), bulkTimeoutMs)).length;
+  if (count === 0) return;
+  if (other.isOffline) {
+    // A paused or busy service also looks offline.
+    const handlers = (await context.instances.query()).instances.flatMap((instance) => instance.handlers ?? []);
+    if (!handlers.some((one) => one.service === group && covers(one.subject, subject))) return;
   }
+  throw new AdminError(
+    'STAN_REJECTED',
+    `${describeNameClash(other)}, and its records in this event store would be deleted too; nothing was changed. ` +
+      'To rebuild both services, stop that service as well and forget both groups',
+  );
+}
+
+function describeNameClash(other: SubscriptionDetails): string {
+  return `another service reads "${other.subject}" in a group that is also named "${getServiceName(other)}"`;
 }
 
 export function describeKeptReplay(subject: string): string {
@@ -170,7 +176,7 @@ interface RemovalPlan {
   readonly unselected: readonly SubscriptionDetails[];
   /** The subscriptions of other services that have a group of the same name. */
   readonly ofOtherServices: readonly SubscriptionDetails[];
-  /** One for each consumer of another program that is kept. */
+  /** What the removal means for other programs and services. */
   readonly warnings: readonly string[];
 }
 
@@ -212,7 +218,8 @@ async function planRemoval(session: Session, wanted: Wanted): Promise<RemovalPla
   // A replay durable outlives a service that was renamed or retired.
   const ofOtherServices = channels
     .flatMap(({ subject, subscriptions }) => (replayedSubject(subject) === undefined ? subscriptions : []))
-    .filter((one) => target.groups.includes(getServiceName(one)) && !own.includes(one));
+    .filter((one) => target.groups.includes(getServiceName(one)))
+    .filter((one) => !target.includes(getServiceName(one), one.pattern ?? one.subject));
   return { durables, keptReplays, unselected: own.filter((one) => !selected.includes(one)), ofOtherServices, warnings };
 }
 

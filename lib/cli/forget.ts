@@ -28,7 +28,7 @@ export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--channel <name>', 'remove only the durables on this channel', toHandledSubject)
     .option(
       '--durable <name>',
-      'remove only the durable of this name or client id; its others may be in use',
+      'remove only the durable with this name or client id; the service may keep running',
       parseText,
     )
     .option(

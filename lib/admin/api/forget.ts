@@ -33,6 +33,6 @@ export interface ForgetResult {
   readonly keptReplays: readonly string[];
   /** Only with `records`. */
   readonly records?: Readonly<Record<'versions' | 'inbox' | 'parked' | 'runs', number>> | undefined;
-  /** Names what is kept: the durables of the service's other groups, and consumers of other programs. */
+  /** Names the durables and consumers that are kept, and any group of another service that may share the records. */
   readonly warnings?: readonly string[] | undefined;
 }

@@ -116,11 +116,12 @@ contract(
     describe('--database, if another service has a group of the same name', () => {
       const postgres = usePostgres();
       const inbox = { inbox: { id: 'delivery' } };
+      const versioned = (version: number) => ({ version: { stream: 'order', key: String, version: () => version } });
+      const warned = { exitCode: 0, err: expect.stringContaining('another service reads') };
 
       /** Both services handle one event, and then the first one stops. */
-      async function startTwo(options: object, isShared: boolean) {
+      async function startTwo(options: object, table: string, isShared: boolean) {
         const [group, first, schema] = [fresh('audit'), fresh('orders'), postgres.schema()];
-        const table = options === inbox ? 'inbox' : 'versions';
         const count = async (where = schema) =>
           (await postgres.pool.query(`SELECT FROM ${where}.${table} WHERE consumer NOT LIKE '%#runs'`)).rows.length;
         const run = async (service: string, where: string) => {
@@ -133,30 +134,36 @@ contract(
           return app;
         };
         await (await run(first, schema)).close();
-        await run(fresh('billing'), isShared ? schema : postgres.schema());
-        return { group, count, argv: [`${first}/${group}`, '--database', postgres.url, '--schema', schema] };
+        const second = fresh('billing');
+        const other = await run(second, isShared ? schema : postgres.schema());
+        const forgetGroup = (service = first) =>
+          forget(`${service}/${group}`, '--database', postgres.url, '--schema', schema);
+        return { second, other, count, forgetGroup };
       }
 
-      it('fails if the store has inbox ids of that service', async () => {
-        const { argv, count } = await startTwo(inbox, true);
-        expect(await forget(...argv)).toMatchObject(failure('another service reads'));
+      it.each([
+        ['inbox', inbox],
+        ['parked', versioned(5)],
+      ])('fails if that service is running and has rows in the table %s', async (table, options) => {
+        const { forgetGroup, count } = await startTwo(options, table, true);
+        expect(await forgetGroup()).toMatchObject(failure('another service reads'));
         expect(await count()).toBe(2);
       });
 
-      it('deletes the inbox ids if that service has another store', async () => {
-        const { argv, count } = await startTwo(inbox, false);
-        expect(await forget(...argv)).toMatchObject({ exitCode: 0 });
+      it('forgets both groups in turn if both services are stopped', async () => {
+        const { second, other, forgetGroup, count } = await startTwo(inbox, 'inbox', true);
+        await other.close();
+        expect(await forgetGroup()).toMatchObject(warned);
+        expect(await forgetGroup(second)).toMatchObject({ exitCode: 0 });
         expect(await count()).toBe(0);
       });
 
-      it('deletes versions only if --consumer names the group', async () => {
-        const { argv, count, group } = await startTwo(
-          { version: { stream: 'order', key: String, version: () => 0 } },
-          false,
-        );
-        expect(await forget(...argv)).toMatchObject(failure(`--consumer ${group}`));
-        expect(await count()).toBe(1);
-        expect(await forget(...argv, '--consumer', group)).toMatchObject({ exitCode: 0 });
+      it.each([
+        ['inbox', inbox],
+        ['versions', versioned(0)],
+      ])('warns and clears the table %s if that service has another store', async (table, options) => {
+        const { forgetGroup, count } = await startTwo(options, table, false);
+        expect(await forgetGroup()).toMatchObject(warned);
         expect(await count()).toBe(0);
       });
     });
