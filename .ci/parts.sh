@@ -31,7 +31,8 @@ part_ordinary-days() {
 part_bad-days() { run tests env TEST_SEEDS=1-1000 npx vitest run --project unit test/unit/models/bad-days; }
 part_traces() { run tests env TEST_SEEDS=1-80 npx vitest run --project differential; }
 part_migrations() {
-  run whole-move env TEST_SEEDS=1-4 npx vitest run --project faults-real test/faults/migrate/whole-move
+  run whole-move env TEST_SEEDS=1-4 npx vitest run --project faults-real test/faults/migrate/whole-move.real
+  run restarts env TEST_SEEDS=1-9 npx vitest run --project faults-real test/faults/migrate/whole-move.restarts
   run positions env TEST_SEEDS=1-24 npx vitest run --project faults-real test/faults/migrate/positions
 }
 
