@@ -65,7 +65,7 @@ export class VirtualNetwork {
           this.time.fireNext();
         } catch (error) {
           clearImmediate(nextTurn);
-          reject(error as Error);
+          reject(error instanceof Error ? error : new Error(String(error)));
         }
       };
       turn();
