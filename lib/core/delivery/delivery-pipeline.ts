@@ -284,9 +284,9 @@ export class DeliveryPipeline {
   }
 
   /** Call it when a lost connection is back. */
-  reconnected(): void {
+  reconnected(isNewSession = false): void {
     this.extendable?.onReconnect();
-    this.fixed?.onReconnect();
+    this.fixed?.onReconnect(isNewSession);
     this.scheduler.connection?.onReconnect();
   }
 

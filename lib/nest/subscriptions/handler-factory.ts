@@ -80,7 +80,7 @@ export class HandlerFactory {
     this.waiting = new WaitingStreams(context, problems);
     context.driver.on(({ type }) => {
       if (type === 'transportRestored' || type === 'sessionRestored')
-        for (const { pipeline } of this.handlers.values()) pipeline.reconnected();
+        for (const { pipeline } of this.handlers.values()) pipeline.reconnected(type === 'sessionRestored');
     });
     if (options.telemetry !== undefined)
       this.telemetry = new SafeTelemetry(options.telemetry, (error) => events.log.failed('the telemetry', error));

@@ -20,6 +20,7 @@ export class FixedAckWait extends AckWaitPolicy {
   private lastRunMs = 0;
   private areClaimsIgnored = false;
   private reconnectedAtMs = -Infinity;
+  private newSessionAtMs = -Infinity;
   private readonly catchUp = new CatchUp();
   private readonly claimedUntilMs = new WeakMap<TrackedEvent, number>();
   /** How much of its ack wait had elapsed when the event arrived, if it was redelivered to the same member. */
@@ -53,22 +54,27 @@ export class FixedAckWait extends AckWaitPolicy {
 
   /**
    * A redelivery that fell due while the connection was down is lost, and the next one is due within an ack wait of the
-   * reconnect. After the process was blocked, the redelivery may still be in the socket.
+   * reconnect. A new session gets its redeliveries at once, or not at all. After the process was blocked, the redelivery may
+   * still be in the socket.
    */
   override getDelayedRedeliveryMs(event: TrackedEvent, nowMs: number): number | undefined {
     if (event.source.kind !== 'delivered') return undefined;
     const { ackWaitMs } = this.setup.options;
     const { ackDeadlineMs, postponementMs, unreadMs } = event;
-    const downUntilMs = this.setup.isConnected?.() === false ? nowMs : this.reconnectedAtMs;
-    // The limit keeps a flapping connection from prolonging the wait for an event that another member has taken.
-    if (downUntilMs >= ackDeadlineMs - redeliveryDelayMs)
-      return Math.min(downUntilMs, ackDeadlineMs + postponementMs + ackWaitMs) + ackWaitMs;
+    const isDown = this.setup.isConnected?.() === false;
+    if ((isDown ? nowMs : this.reconnectedAtMs) >= ackDeadlineMs - redeliveryDelayMs) {
+      if (event.arrivedAtMs < this.newSessionAtMs) return this.newSessionAtMs;
+      // The limit keeps a flapping connection from prolonging the wait for an event that another member has taken.
+      const limitMs = ackDeadlineMs + postponementMs + Math.max(ackWaitMs, maxDisconnectMs) + ackWaitMs;
+      return Math.min(isDown ? nowMs : this.reconnectedAtMs + ackWaitMs, limitMs);
+    }
     const blockedMs = unreadMs + this.getBlockedMs(nowMs);
     return blockedMs > 0 ? ackDeadlineMs + postponementMs + blockedMs : undefined;
   }
 
-  onReconnect(): void {
+  onReconnect(isNewSession: boolean): void {
     this.reconnectedAtMs = this.setup.clock.nowMs();
+    if (isNewSession) this.newSessionAtMs = this.reconnectedAtMs;
   }
 
   /** Whether the other members were asked to skip the event during its current run. */
@@ -224,3 +230,6 @@ const minBlockedMs = 250;
 
 /** A slow run counts half as much 23 runs later. */
 const decayPerRun = 0.97;
+
+/** With the default ping options, no session survives a longer disconnect. */
+const maxDisconnectMs = 30_000;

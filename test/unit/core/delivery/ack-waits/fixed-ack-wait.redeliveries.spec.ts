@@ -26,9 +26,9 @@ function createInstance(options: StanSubscriptionOptions) {
     arrive: (sequence: number, redeliveryCount = 0) => harness.arrive(sequence, { redeliveryCount }),
     finishAfter: (ms: number) => clock.advance(ms).then(() => harness.lastRun().succeed()),
     disconnect: () => (socket.isConnected = false),
-    reconnect: () => {
+    reconnect: (isNewSession = false) => {
       socket.isConnected = true;
-      pipeline.reconnected();
+      pipeline.reconnected(isNewSession);
     },
     /** Blocks the process. Afterwards `read` delivers the messages that have waited in its socket. */
     block: async (ms: number, read: () => Promise<unknown>) => {
@@ -72,26 +72,29 @@ describe.each([
   ['one slot and onDelivery', { ...oneSlot, ...onDelivery }],
   ['a lane', lane],
 ])('with %s, an event whose redelivery fell due during a disconnect', (_title, options) => {
-  async function loseRedelivery() {
+  async function loseRedelivery({ downMs = 2_000, isNewSession = false } = {}) {
     const instance = createInstance(options);
     await instance.arrive(1);
     await instance.arrive(2);
     instance.disconnect();
     await instance.finishAfter(ackWaitMs + 1);
-    await instance.clock.advance(2_000);
-    instance.reconnect();
+    await instance.clock.advance(downMs);
+    instance.reconnect(isNewSession);
     await instance.clock.advance(3_000);
     await instance.arrive(3);
     return instance;
   }
 
-  it('keeps its position until the next redelivery', async () => {
-    const { clock, arrive, finishAfter, started } = await loseRedelivery();
-    await clock.advance(5_000);
-    await arrive(2, 2);
-    await finishAfter(5);
-    expect(started()).toEqual([1, 2, 3]);
-  });
+  it.each([2_000, 22_000])(
+    'keeps its position until the next redelivery if the connection returns %i ms later',
+    async (downMs) => {
+      const { clock, arrive, finishAfter, started } = await loseRedelivery({ downMs });
+      await clock.advance(5_000);
+      await arrive(2, 2);
+      await finishAfter(5);
+      expect(started()).toEqual([1, 2, 3]);
+    },
+  );
 
   it('loses its position one ack wait after the reconnect', async () => {
     const { clock, started } = await loseRedelivery();
@@ -101,9 +104,14 @@ describe.each([
     expect(started()).toEqual([1, 3]);
   });
 
+  it('does not hold up later events if a new session has not received it', async () => {
+    const { started } = await loseRedelivery({ downMs: 12_000, isNewSession: true });
+    expect(started()).toEqual([1, 3]);
+  });
+
   it('loses its position although the connection keeps flapping', async () => {
     const { clock, arrive, reconnect, started } = await loseRedelivery();
-    for (const redeliveryCount of [1, 2]) {
+    for (const redeliveryCount of [1, 2, 3, 4]) {
       reconnect();
       await clock.advance(ackWaitMs);
       await arrive(3, redeliveryCount);
