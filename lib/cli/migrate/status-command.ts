@@ -75,7 +75,8 @@ async function waitUntilCaughtUp(endpoints: Endpoints, io: CliIo): Promise<Chann
   const options = { stallTimeoutMs: lineEveryMs, timeoutMs: lineEveryMs, isExempt: isStuck };
   for (let printedAt = io.now().getTime(); ;) {
     const result = await waitForCatchUp(() => readChannels(endpoints), options).catch(ignoreUnavailable);
-    const states = result && (await markDiverged(endpoints, result.states).catch(ignoreUnavailable));
+    const states =
+      result === undefined ? undefined : await markDiverged(endpoints, result.states).catch(ignoreUnavailable);
     const mismatch = findMismatch(states?.filter((state) => !isStuck(state)) ?? []);
     if (result?.outcome === 'caughtUp' && states !== undefined && mismatch === undefined) return states;
     if (io.now().getTime() - printedAt >= lineEveryMs) {

@@ -84,7 +84,7 @@ export async function findConsumer(
   { api }: JetStreamEndpoint,
   { stream, consumer }: ConsumerRef,
 ): Promise<FoundConsumer | undefined> {
-  return (await unlessMissing(api.consumerInfo(stream, consumer))) as FoundConsumer | undefined;
+  return unlessMissing(api.consumerInfo(stream, consumer));
 }
 
 /** Returns `undefined` if the consumer was not created by a migration. */
@@ -174,8 +174,7 @@ export async function setStage(
   stage: ConsumerStage,
   memory: MoveRecord,
 ): Promise<FoundConsumer> {
-  const set = async (): Promise<FoundConsumer> =>
-    (await putWithinLimits(api, stream, inStage(config, stage, memory), 'update')) as FoundConsumer;
+  const set = (): Promise<FoundConsumer> => putWithinLimits(api, stream, inStage(config, stage, memory), 'update');
   const pause = getPausedUntil(config);
   if (isInTransfer(stage)) {
     const found = await set();
