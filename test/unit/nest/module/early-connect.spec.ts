@@ -47,7 +47,8 @@ describe('after a failed onApplicationBootstrap()', () => {
     });
     const app = await create(module);
     cleanUpAfterTest(() => app.close());
-    const [client, statuses] = [app.get(ClientStan), []];
+    const client = app.get(ClientStan);
+    const statuses: string[] = [];
     client.status.subscribe((status) => statuses.push(status));
     return { app, module, client, statuses };
   }
