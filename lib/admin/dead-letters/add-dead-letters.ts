@@ -71,14 +71,11 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
     const { timestampNs } = await readEvent(driver, event.subject, event.sequence);
     return { service: event.service, subject: event.subject, sequence: event.sequence, timestampNs };
   });
-  for (const event of events) {
-    const isKnown = reported.some((report) => (report.replay ?? report).sequence === event.sequence);
-    if (isKnown || subscriptions === undefined || subscriptions.some((one) => mayNeed(one, event))) continue;
-    throw new AdminError(
-      'STAN_REJECTED',
-      `"${name}" started after ${subject} #${event.sequence}, and will not receive it; nothing was changed`,
-    );
-  }
+  const early = events.filter(
+    (event) =>
+      !reported.some((report) => (report.replay ?? report).sequence === event.sequence) &&
+      subscriptions?.some((subscription) => seemsToNeed(subscription, event)) === false,
+  );
   const hasInstance = reports.instances.some((instance) => instance.control === control);
   const paused = await readControl(driver, channels, control, hasInstance);
   if (paused === undefined) throw toMissingControlError(name, control);
@@ -102,12 +99,14 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
   const warnings = [...new Set(running.map(({ sequence }) => sequence))].map(
     (sequence) => `${subject} #${sequence} is running, and its signal aborts now; the run may still succeed`,
   );
+  for (const sequence of new Set(early.map((event) => event.sequence)))
+    warnings.push(`"${name}" seems to have started after ${subject} #${sequence}; if so, the request has no effect`);
   const remarks = target.group === name && target.service === name ? describeOthers(target) : [];
   return { done: sequences.length, remaining: 0, warnings: [...warnings, ...remarks] };
 }
 
-/** The start decides only while the ack floor is unknown, since a server restart can move it past unacked events. */
-function mayNeed(subscription: SubscriptionDetails, event: EventIdentity): boolean {
+/** Only an estimate: up to nats-server 2.12, a restart can move a consumer's start time past its unacked events. */
+function seemsToNeed(subscription: SubscriptionDetails, event: EventIdentity): boolean {
   const { handledUpTo, lastSent, unacked } = subscription;
   if (isAcked(subscription, event.sequence)) return false;
   return handledUpTo !== 0 || event.sequence > lastSent - unacked || !isBeforeStart(subscription, event);

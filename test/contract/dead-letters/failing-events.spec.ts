@@ -2,7 +2,8 @@
 import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { NonRetriableException, RetryLaterException } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { JetStreamApi } from '../../../lib/drivers/jetstream/jetstream-api.js';
 import { contract, emitAll, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
@@ -67,7 +68,7 @@ contract(
       await eventually(async () => expect((await add('1')).err).toContain('has already acked'), patiently);
     });
 
-    it('does not make add accept an event from before the start of the durable', async ({ skip }) => {
+    it('does not make add silently accept an event from before the start of the durable', async ({ skip }) => {
       skip(t.broker.driver === undefined, 'STAN does not record where a durable has started');
       const { subject, runs, start, add } = setUp({ startAt: 'new', maxDeliveries: 1_000 });
       await emitAll(await t.client(), subject, ['old']);
@@ -76,6 +77,32 @@ contract(
       // Up to nats-server 2.12 the ack floor is still 0, and later it is just before the start.
       expect((await add('1')).err).toMatch(/started after|has already acked/);
       expect(await add('2')).toMatchObject({ exitCode: 0 });
+    });
+
+    it('is dead-lettered on request if a server restart has moved the start of its durable', async ({ skip }) => {
+      skip(t.broker.driver === undefined, 'STAN does not record where a durable has started');
+      const { subject, runs, start, add, deadLetters } = setUp({
+        startAt: 'new',
+        maxDeliveries: 1_000,
+        maxInFlight: 2,
+      });
+      const app = await start();
+      await emitAll(app.client, subject, ['bad', 'good']);
+      await eventually(() => runs.includes('good'), patiently);
+      await app.close();
+      // Up to nats-server 2.12, `created` may be the time of a restart.
+      const created = new Date(Date.now() + 60_000).toISOString();
+      const { listConsumers } = JetStreamApi.prototype;
+      const spy = vi.spyOn(JetStreamApi.prototype, 'listConsumers');
+      onTestFinished(() => spy.mockRestore());
+      spy.mockImplementation(async function* (this: JetStreamApi, ...args) {
+        for await (const page of listConsumers.apply(this, args))
+          yield { ...page, items: page.items.map((consumer) => ({ ...consumer, created })) };
+      });
+      expect(await add('1')).toMatchObject({ exitCode: 0, err: expect.stringContaining('seems to have started') });
+      spy.mockRestore();
+      await start();
+      await eventually(async () => expect(await deadLetters()).toMatchObject([{ letter: { sequence: 1 } }]), patiently);
     });
 
     it('is dead-lettered without a run by an instance that starts later, even after a pause', async () => {
