@@ -1,7 +1,9 @@
+import { listed } from '../../core/errors/describe.js';
+import { listUnclaimedChannels } from '../../migrate/endpoints/channel-state.js';
 import { withEndpoints } from '../../migrate/endpoints/open-endpoints.js';
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import type { CliIo } from '../shared/cli-io.js';
-import { InterruptedError } from '../shared/cli-io.js';
+import { InterruptedError, printMessage } from '../shared/cli-io.js';
 import { toConnectionOptions, resolveMonitoringUrl, readFlagFile } from '../shared/connection.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 
@@ -18,7 +20,24 @@ export function withInterruptibleEndpoints<Result>(
   io: CliIo,
   work: (endpoints: Endpoints) => Promise<Result>,
 ): Promise<Result> {
-  return connectEndpoints(flags, work, createStopSignal(io));
+  const run = async (endpoints: Endpoints): Promise<Result> => {
+    const result = await work(endpoints);
+    await warnOfSkippedCopies(endpoints, io);
+    return result;
+  };
+  return connectEndpoints(flags, run, createStopSignal(io));
+}
+
+async function warnOfSkippedCopies(endpoints: Endpoints, io: CliIo): Promise<void> {
+  // The command has done its work, and may lack the permission to list streams.
+  const channels = await listUnclaimedChannels(endpoints).catch(() => []);
+  if (channels.length === 0) return;
+  printMessage(
+    io.stderr,
+    `warning: skipped the copies of channels that STAN does not have: ${listed(channels)}. They may be from another ` +
+      'system with this cluster id. If this system has lost them, subscribe to them on STAN, and run this command ' +
+      'again while "migrate copy" is running',
+  );
 }
 
 /** Connects to both servers. Without `stop`, `work` has to handle stop signals itself. */

@@ -22,6 +22,7 @@ const maxBytesRequired = 10_113;
 
 export interface NewCopy {
   readonly channel: Channelz;
+  readonly sourceId: string;
   readonly limits: ChannelLimits;
   readonly replicas: number;
   /** The stream's `max_bytes`, for accounts that require it. */
@@ -130,6 +131,7 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
     allow_msg_ttl: maxAge > 0,
     metadata: {
       ...buildMetadata(endpoints, channel.name, isOpen),
+      [metadataNames.sourceId]: wanted.sourceId,
       ...(maxBytes !== undefined && { [metadataNames.limits]: 'copy' }),
     },
   };

@@ -7,6 +7,7 @@ import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import type { Channelz, Storez } from '../../stan-monitoring/index.js';
 import { readChannels } from '../endpoints/channel-state.js';
 import { allChannels, describeWithAdvice, serveProblems } from '../endpoints/copier-problems.js';
+import { createSourceId } from '../endpoints/copy-source.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { computeMaxInFlight } from '../endpoints/in-flight.js';
 import { MigrationError } from '../endpoints/migration.error.js';
@@ -70,6 +71,7 @@ class Copier {
   private readonly slots = pLimit(channelsCatchingUp);
   private readonly stopped = new AbortController();
   private readonly running = new Set<Promise<void>>();
+  private sourceId: string | undefined;
   private gaveUpWith: Error | undefined;
 
   constructor(
@@ -128,13 +130,16 @@ class Copier {
     try {
       await this.clock.sync();
       const states = await readChannels(this.endpoints);
+      const { stan } = this.endpoints;
+      const known = states.find(({ stream }) => stream?.cluster === stan.clusterId && stream.sourceId !== undefined);
+      this.sourceId = known?.stream?.sourceId ?? this.sourceId ?? createSourceId(stan);
       const stages = states.flatMap(({ stream }) => stream?.stage ?? []);
       const isOpen = stages.length > 0 && stages.every((stage) => stage === 'open' || stage === 'finished');
+      const context = { store, isOpen, count: states.length, sourceId: this.sourceId };
       for (const { channel, stream, behind } of states) {
         // "migrate open --channel" has adopted a foreign stream.
-        if (stream?.cluster === this.endpoints.stan.clusterId && this.failed.delete(channel.name))
-          this.copies.delete(channel.name);
-        const copy = this.copies.get(channel.name) ?? this.start(channel, { store, isOpen, count: states.length });
+        if (stream?.cluster === stan.clusterId && this.failed.delete(channel.name)) this.copies.delete(channel.name);
+        const copy = this.copies.get(channel.name) ?? this.start(channel, context);
         // Account for the progress of an earlier process. Only STAN knows how far it has forwarded.
         if (stream !== undefined) copy.copiedTo = Math.max(copy.copiedTo, channel.last_seq - behind);
         copy.update(channel);
@@ -150,14 +155,14 @@ class Copier {
     return followed.every((copy) => copy.stage !== undefined && copy.isKeepingUp);
   }
 
-  private start(channel: Channelz, { store, isOpen, count }: ChannelContext): ChannelCopy {
+  private start(channel: Channelz, { store, isOpen, count, sourceId }: ChannelContext): ChannelCopy {
     const { replicas, maxBytes, onWarning } = this.options;
     const copy = new ChannelCopy({
       endpoints: this.endpoints,
       driver: this.driver,
       writer: this.writer,
       clock: this.clock,
-      wanted: { channel, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
+      wanted: { channel, sourceId, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
       maxInFlight: computeMaxInFlight(channel, count),
       acquireSlot: () =>
         new Promise((acquired) => void this.slots(() => new Promise<void>((release) => acquired(release)))),
@@ -199,4 +204,5 @@ interface ChannelContext {
   /** Whether publishers may write to the other streams already. */
   readonly isOpen: boolean;
   readonly count: number;
+  readonly sourceId: string;
 }

@@ -1,9 +1,9 @@
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
-import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
-import type { Channelz, Serverz } from '../../stan-monitoring/index.js';
+import type { Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 import { getLastCopied, listStreams } from './copied-stream.js';
+import { selectOwnCopies } from './copy-source.js';
 import type { Endpoints, StanEndpoint } from './endpoints.js';
 import { isLeader, readActiveServer } from './same-system.js';
 import { copierClientId, forwarderDurable } from './tool-names.js';
@@ -38,15 +38,12 @@ export async function readChannels({ stan, jetstream }: Endpoints): Promise<Chan
   const server = await readActiveServer(stan);
   const channels = await listChannels(stan);
   const { copies, others } = await listStreams(jetstream);
-  const ofCluster = [...copies.values()].filter(({ cluster }) => cluster === stan.clusterId);
-  const missing = ofCluster.filter(({ channel }) => !channels.has(channel));
-  const lost = channels.size === 0 ? missing : await selectLost(stan, server, missing);
-  const own = [...ofCluster.filter(({ channel }) => channels.has(channel)), ...lost];
+  const own = selectOwnCopies(stan, channels, copies.values());
   const suspected = isLeader(server) ? own.filter((stream) => isAhead(stream, channels.get(stream.channel))) : [];
   // The copy of a busy channel is ahead of any list that was read before it.
   const current = suspected.length === 0 ? channels : await listChannels(stan);
   const diverged = new Set(suspected.filter((stream) => isAhead(stream, current.get(stream.channel))));
-  for (const { channel: name } of lost) channels.set(name, createEmptyChannel(name));
+  for (const { channel: name } of own) if (!channels.has(name)) channels.set(name, createEmptyChannel(name));
   const names = new Set(others.map(({ name }) => name));
   const getOwner = createOwnerLookup(others);
   return [...channels.values()].map((channel) => {
@@ -73,27 +70,16 @@ export function isAhead(stream: CopiedStream, channel: Channelz | undefined): bo
   return getLastCopied(stream) > last && (stream.stage !== 'finished' || last > 0);
 }
 
-/**
- * Selects the unfinished copies whose channel this server may have lost: in a restart since the copy began, or through
- * inactivity. The others may belong to the migration of another system with the same cluster id.
- */
-async function selectLost(
-  { monitoring }: StanEndpoint,
-  { role, now, start_time: startedAt }: Serverz,
-  missing: readonly CopiedStream[],
-): Promise<CopiedStream[]> {
-  const unfinished = missing.filter(({ stage }) => stage !== 'finished');
-  if (unfinished.length === 0) return [];
-  // Another partition may have restarted.
-  if (role === undefined && (await monitoring.serverIds()).length > 1) return unfinished;
-  const uptimeMs = Date.parse(now) - Date.parse(startedAt);
-  const store = await monitoring.storez();
-  return unfinished.filter(
-    ({ channel, ageMs }) => uptimeMs < ageMs || getChannelLimits(store, channel).max_inactivity > 0,
-  );
+/** Lists the channels of unfinished copies that have this cluster id, but are not known to be from this system. */
+export async function listUnclaimedChannels({ stan, jetstream }: Endpoints): Promise<string[]> {
+  const { copies } = await listStreams(jetstream, { skipsOffline: true });
+  const own = new Set(selectOwnCopies(stan, await listChannels(stan), copies.values()));
+  return [...copies.values()]
+    .filter((stream) => stream.cluster === stan.clusterId && stream.stage !== 'finished' && !own.has(stream))
+    .map(({ channel }) => channel);
 }
 
-async function listChannels({ monitoring }: StanEndpoint): Promise<Map<string, Channelz>> {
+export async function listChannels({ monitoring }: StanEndpoint): Promise<Map<string, Channelz>> {
   const channels = new Map<string, Channelz>();
   for await (const channel of monitoring.channels()) channels.set(channel.name, channel);
   return channels;

@@ -17,6 +17,8 @@ export const metadataNames = {
   channel: copiedChannelKey,
   /** The cluster id of the source STAN server. */
   cluster: 'nestjs-stan.cluster',
+  /** Shared by the streams that were copied from one STAN system. */
+  sourceId: 'nestjs-stan.source-id',
   /** On an open stream: the last event copied with its own sequence number. Later events were forwarded. */
   copiedTo: copiedToKey,
   /** The {@link Numbering}, if STAN was restarted without its events. */
@@ -49,6 +51,8 @@ export interface CopiedStream {
   readonly stage: StreamStage | undefined;
   /** The cluster id of the STAN server that it was copied from. */
   readonly cluster: string | undefined;
+  /** `undefined` if a publisher or an earlier release created the stream. */
+  readonly sourceId: string | undefined;
   readonly firstSequence: number;
   /** In the stage `copying`, the last copied event; `numbering` maps it to its STAN sequence. */
   readonly lastSequence: number;
@@ -58,8 +62,6 @@ export interface CopiedStream {
   readonly messages: number;
   readonly bytes: number;
   readonly consumerCount: number;
-  /** The time since the stream was created, by its server's clock. */
-  readonly ageMs: number;
   readonly config: StreamConfig;
 }
 
@@ -72,8 +74,6 @@ export interface StreamConfig {
 }
 
 interface StreamInfo {
-  readonly created: string;
-  readonly ts: string;
   readonly config: StreamConfig;
   readonly state: {
     readonly first_seq: number;
@@ -153,7 +153,7 @@ export async function updateCopiedStream(
   return toCopiedStream(channel, await jetstream.request(`STREAM.UPDATE.${name}`, wanted));
 }
 
-export function toCopiedStream(channel: string, { config, state, created, ts }: StreamInfo): CopiedStream {
+export function toCopiedStream(channel: string, { config, state }: StreamInfo): CopiedStream {
   const { metadata = {} } = config;
   const copiedTo = metadata[metadataNames.copiedTo];
   return {
@@ -162,12 +162,12 @@ export function toCopiedStream(channel: string, { config, state, created, ts }: 
     config,
     stage: metadata[metadataNames.stage] as StreamStage | undefined,
     cluster: metadata[metadataNames.cluster],
+    sourceId: metadata[metadataNames.sourceId],
     firstSequence: state.first_seq,
     lastSequence: state.last_seq,
     messages: state.messages,
     bytes: state.bytes,
     consumerCount: state.consumer_count,
-    ageMs: Date.parse(ts) - Date.parse(created),
     copiedTo: copiedTo === undefined ? undefined : Number(copiedTo),
     numbering: Numbering.parse(metadata[metadataNames.numbering]),
   };

@@ -2,7 +2,9 @@ import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
 import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
+import { listChannels } from '../endpoints/channel-state.js';
 import { listStreams } from '../endpoints/copied-stream.js';
+import { selectOwnCopies } from '../endpoints/copy-source.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { toConsumerRef, toMoved } from './moved-consumer.js';
 import type { FoundConsumer } from './moved-consumer.js';
@@ -21,8 +23,8 @@ export async function listLostDurables(
   const known = new Set(onStan.map((durable) => toConsumerRef(durable).consumer));
   try {
     const { copies } = await listStreams(jetstream, { skipsOffline: true });
-    const streams = [...copies.values()].filter(
-      ({ cluster, stage, consumerCount }) => cluster === stan.clusterId && stage !== 'finished' && consumerCount > 0,
+    const streams = selectOwnCopies(stan, await listChannels(stan), copies.values()).filter(
+      ({ stage, consumerCount }) => stage !== 'finished' && consumerCount > 0,
     );
     const lost = await inParallel(streams, lookupConcurrency, async ({ name, channel }) => {
       const consumers: FoundConsumer[] = [];

@@ -140,37 +140,51 @@ it('a moved service keeps the unread events that STAN has lost', async () => {
   expect(service.repeated).toEqual([]);
 });
 
-it('an empty server that has run since before the copied events is not taken for a restarted one', async () => {
+it('a server with an empty channel is not taken for a restarted one if it predates the copied events', async () => {
   const staging = await startRealServer();
   const { move, send } = await startMove({ clusterId: staging.clusterId });
   await send(3);
   await move.succeed('copy', '--once');
+  const reader = await MigrationFixture.between(staging, move.nats).stanDriver(fresh('reader'));
+  await reader.ensureChannel('orders');
   const output = expect.stringContaining('points to another system');
   expect(await new MemoryMove(staging, move.nats).migrate('copy', '--once')).toEqual({ code: 1, output });
 });
 
-it('the copy of a missing channel belongs to a server only if it has restarted since the copy began', async () => {
-  const other = await startRealServer();
-  const { move, send } = await startMove({ clusterId: other.clusterId });
-  const listChannels = async (stan: typeof other) => {
-    const migration = MigrationFixture.between(stan, move.nats);
-    const publisher = await migration.stanDriver(fresh('publisher'));
-    await publish(publisher, 'mails', 1);
-    await publisher.close();
-    return (await migration.run(readChannels)).map(({ channel }) => channel.name);
-  };
+it.each([0, 1])('a restarted system with the same cluster id and %i channels skips foreign copies', async (count) => {
+  const { move, send, readState, createService } = await startMove();
   await send(3);
-  // The uptime is read before the age of a stream, so it needs a lead.
-  const monitoring = new StanMonitoring({ url: other.monitoringUrl });
-  await eventually(async () => {
-    const { now, start_time: startedAt } = await monitoring.serverz();
-    return Date.parse(now) - Date.parse(startedAt) > 2_000;
-  });
+  await createService().runToEnd('stan', 1, 3);
   await move.succeed('copy', '--once');
-  expect(await listChannels(other)).toEqual(['mails']);
-  await move.stan.restart({ state: 'lost' });
-  expect(await listChannels(move.stan)).toEqual(['mails', 'orders']);
+  await move.succeed('service', 'billing');
+  const before = await readState();
+
+  const stan = await startRealServer({ clusterId: move.stan.clusterId, store: 'file', args: ['-mi', '1h'] });
+  const other = new MemoryMove(stan, move.nats);
+  if (count > 0) await createChannel(other, 'mails');
+  await stan.restart();
+  await other.succeed('copy', '--once');
+  expect((await other.migrate('status')).output).toMatch(/skipped the copies .*orders/);
+  expect(await other.migrate('back', 'billing')).toEqual({ code: 1, output: expect.stringContaining('no durable') });
+  expect((await readState())?.stream).toEqual(before?.stream);
 });
+
+it('a missing channel counts as lost if STAN has another channel of the same migration', async () => {
+  const { move } = await startMove();
+  for (const channel of ['orders', 'mails']) {
+    await createChannel(move, channel);
+    await move.succeed('copy', '--once');
+  }
+  await move.stan.restart({ state: 'lost' });
+  await createChannel(move, 'mails');
+  expect(await move.migrate('status')).toEqual({ code: 1, output: expect.stringMatching(/orders .*diverged/) });
+});
+
+async function createChannel({ stan, nats }: MemoryMove, channel: string): Promise<void> {
+  const publisher = await MigrationFixture.between(stan, nats).stanDriver(fresh('publisher'));
+  await publish(publisher, channel, 1);
+  await publisher.close();
+}
 
 it('a monitored server that has become a standby is not taken for one without channels', async () => {
   const topology = await startTopology('ft');
