@@ -43,6 +43,11 @@ describe('startService', () => {
 
   it('resolves if a signal shuts the app down while it waits for the broker', async () => {
     const { app, waiting, start } = await startWithoutBroker();
+    // Nest 10 leaks the listeners of an app that enables its hooks twice, as in another file. They would end this worker.
+    for (const listener of process.listeners('SIGUSR2')) {
+      process.off('SIGUSR2', listener);
+      cleanUpAfterTest(() => void process.on('SIGUSR2', listener));
+    }
     process.once('SIGUSR2', () => void app.close());
     const starting = start();
     await waiting;
