@@ -222,15 +222,13 @@ export class ExtendableAckWait extends AckWaitPolicy {
     if (events.length === 0) return;
     // The delivery that ends now has run no handler either.
     for (const event of events) event.discount();
-    this.setup
-      .getPeers?.()
-      ?.announceRelease(
-        events.map(({ message: { sequence, timestampNs }, discounted }) => ({
-          sequence,
-          timestampNs,
-          renewals: discounted,
-        })),
-      );
+    this.setup.getPeers?.()?.announceRelease(
+      events.map(({ message: { sequence, timestampNs }, discounted }) => ({
+        sequence,
+        timestampNs,
+        renewals: discounted,
+      })),
+    );
     this.sendBack(events);
   }
 
