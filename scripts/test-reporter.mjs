@@ -16,7 +16,11 @@ export default class TestReporter {
     }
   }
 
-  onTestRunEnd(modules) {
+  onTestRunEnd(modules, unhandledErrors) {
+    // These fail the run without failing a test, so the summary would otherwise show only an exit code.
+    if (process.env.TEST_REPORT_FILE)
+      for (const error of unhandledErrors)
+        record('failed', `unhandled error in ${error.VITEST_TEST_PATH ?? 'Vitest'}`, describeUnhandled(error));
     if (modules.length === 0) return;
     const files = modules
       .map((module) => {
@@ -46,6 +50,10 @@ function record(state, title, detail) {
 function describeError({ message, stacks }, module) {
   const frame = stacks?.find(({ file }) => file === module.moduleId);
   return frame ? `line ${frame.line}: ${message}` : message;
+}
+
+function describeUnhandled({ stack, message, cause }) {
+  return `${stack ?? message}${cause?.message ? `; caused by: ${cause.message}` : ''}`;
 }
 
 function formatRow(seconds, text) {
