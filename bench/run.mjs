@@ -20,7 +20,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json
-  --write       publish the results in docs/reference/benchmarks.md and README.md; other cases keep theirs`;
+  --write       publish the results in docs/reference/benchmarks.md; other cases keep theirs`;
 
 try {
   await main();

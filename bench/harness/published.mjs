@@ -2,15 +2,14 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { formatChart } from './chart.mjs';
-import { updateReadme } from './readme.mjs';
 import { formatTables, updatePage } from './report.mjs';
 
 /** The published results, one case per line. */
 const file = join(import.meta.dirname, '..', 'results.jsonl');
 
 /**
- * Replaces the published results of the cases that ran without an error, and regenerates the page, its chart and the README's
- * table. All other cases keep their results.
+ * Replaces the published results of the cases that ran without an error, and regenerates the page and its chart. All
+ * other cases keep their results.
  */
 export async function publish(cases, results) {
   const lines = readFileSync(file, 'utf8').trim().split('\n');
@@ -28,7 +27,6 @@ export async function publish(cases, results) {
     }));
   writeFileSync(file, published.map((result) => `${JSON.stringify(result)}\n`).join(''));
   updatePage(await formatTables(published), formatChart(published));
-  await updateReadme(published);
 }
 
 /** Floors and aims are kept in the cases alone. */

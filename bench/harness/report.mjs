@@ -85,7 +85,7 @@ function formatRows({ title, rows, skipped }) {
  * Converts a ratio with its range, or the bounds of one, to a factor: above 1, nestjs-stan is better. Cases and stored
  * results have plain ratios, so those of costs are inverted.
  */
-export function toFactor(metric, ratio) {
+function toFactor(metric, ratio) {
   if (metric === 'perSecond' || metric.endsWith('/s')) return ratio;
   const invert = (field) => (ratio[field] === undefined ? undefined : 1 / ratio[field]);
   return {
