@@ -20,6 +20,7 @@ const longest = [
   'test/e2e/sample-app/npm-start.spec.ts',
   'test/stores/stores.spec.ts',
   'test/faults/matrix/matrix.real.spec.ts',
+  'test/faults/migrate/whole-move.restarts.real.spec.ts',
   'test/faults/fail-over.real.spec.ts',
   'test/faults/migrate/positions.real.spec.ts',
   'test/faults/reconnects.spec.ts',
