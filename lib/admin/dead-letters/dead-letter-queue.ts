@@ -238,11 +238,18 @@ export class DeadLetterQueue {
     };
     // A dry run changes nothing, so it needs no lock.
     if (dryRun) return take(await session.connect());
-    return whileLocked(
-      this.context,
-      { purpose: 'dead-letters', subject: queue, owner: by, warn: (text) => warnings.push(text) },
-      take,
-    );
+    const lock = { purpose: 'dead-letters', subject: queue, owner: by } as const;
+    // On STAN, callers with their own client ids may work on separate entries at once, so they wait for the lock.
+    const waitsForLock = this.context.hasOwnClientId && !session.isJetStream;
+    for (;;) {
+      try {
+        return await whileLocked(this.context, { ...lock, warn: (text) => warnings.push(text) }, take);
+      } catch (error) {
+        if (!waitsForLock || !(error instanceof AdminError) || error.code !== 'STAN_LOCKED') throw error;
+        if (deadline.isOver || signal?.aborted === true)
+          return { done: 0, remaining: 1, steps: [], warnings: [error.message] };
+      }
+    }
   }
 
   private async loadIndexed(sequence: number): Promise<Api.StoredDeadLetter | undefined> {

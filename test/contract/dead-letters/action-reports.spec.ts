@@ -8,7 +8,7 @@ import { createDeadLetterBytes } from '../../support/dead-letters.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
-import { eventually } from '../../support/wait.js';
+import { eventually, latch } from '../../support/wait.js';
 
 const patiently = { timeoutMs: 30_000 };
 
@@ -74,6 +74,24 @@ contract(
       const { deadLetters } = createAdmin({ clientId: fresh('admin') });
       const results = await Promise.all([1, 2].map(() => deadLetters.replay({ service, all: true })));
       expect(results.map(({ done }) => done).sort()).toEqual([0, 2]);
+    });
+
+    t.only('clientIdIsExclusive', 'with its own client id, waits for the lock until limits.timeMs is over', async () => {
+      const { service } = await startOrders([undefined, undefined]);
+      const create = (limits = {}) => createAdmin({ clientId: fresh('admin'), limits }).deadLetters;
+      const [isEditing, isEdited] = [latch(), latch()];
+      const edit = async (payload: Buffer) => {
+        isEditing.open();
+        await isEdited.promise;
+        return payload;
+      };
+      const first = create().replay({ service, sequences: [1], edit });
+      await isEditing.promise;
+      const second = create().replay({ service, all: true });
+      const limited = await create({ timeMs: 3_000 }).replay({ service, all: true }).finally(() => isEdited.open());
+      expect(limited).toMatchObject({ done: 0, remaining: 1, warnings: [expect.stringContaining('is changing')] });
+      expect(await first).toMatchObject({ steps: [{ sequence: 1 }] });
+      expect(await second).toMatchObject({ steps: [{ sequence: 2 }] });
     });
 
     it('finishes its batch when the admin is closed', async () => {

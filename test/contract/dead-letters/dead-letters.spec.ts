@@ -295,17 +295,6 @@ contract('the dead-letters command', (t) => {
       expect(second.exitCode).toBe(1);
       expect(second.err).toMatch(/error: another command is changing the dead letters/);
       expect(second.err).not.toMatch(/clientId of its own/);
-      const withOwnId = await run(t, [
-        'drop',
-        '1',
-        '--subject',
-        dead,
-        '--timeout',
-        '1000',
-        '--client-id',
-        fresh('ann'),
-      ]);
-      expect(withOwnId).toMatchObject({ exitCode: 1, err: expect.stringContaining('another command is changing') });
       await first.close();
       expect(await run(t, ['drop', '1', '--subject', dead])).toMatchObject({ exitCode: 0 });
     });
