@@ -29,8 +29,8 @@ export class MonitoredChannels implements ChannelSource {
   private async checkStandby(): Promise<void> {
     if (this.onStandby === 'ignore') return;
     const server = await this.monitoring.serverz().catch((error: unknown) => {
-      // A proxy may expose only the channels.
-      if (error instanceof MonitoringError && error.status !== undefined && error.status < 500) return undefined;
+      // A proxy may expose only the channels, and STAN responds with 500 if it cannot read its limits in /proc.
+      if (error instanceof MonitoringError && error.status !== undefined) return undefined;
       throw error;
     });
     if (server !== undefined && isStandby(server)) this.onStandby(standbyMessage);

@@ -8,16 +8,16 @@ import { StanBroker } from '../../../lib/broker/index.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { runCommand } from '../../support/run-command.js';
 
-/** The monitoring port of a STAN server. It returns one body with the fields of all endpoints. */
-async function serveMonitoring(serverz: object | undefined): Promise<string> {
+/** The monitoring port of a STAN server. It returns one body with the fields of all endpoints, or this status for serverz. */
+async function serveMonitoring(serverz: object | number): Promise<string> {
   const limits = { max_channels: 100, max_msgs: 0, max_bytes: 0, max_age: 0, max_inactivity: 0 };
-  const body = { cluster_id: 'c', server_id: 'a', version: '0.25.6', type: 'FILE', limits, total: 0, ...serverz };
+  const body = { cluster_id: 'c', server_id: 'a', version: '0.25.6', type: 'FILE', limits, total: 0 };
   const server = createServer((request, response) => {
     if (request.url?.includes('channel=') === true) return void response.writeHead(404).end('Channel not found');
-    if (serverz === undefined && request.url?.includes('serverz') === true) return void response.writeHead(403).end();
+    if (typeof serverz === 'number' && request.url?.includes('serverz') === true) return void response.writeHead(serverz).end();
     // As on STAN 0.17.
     response.statusCode = request.url?.includes('isFTActive') === true ? 404 : 200;
-    response.end(JSON.stringify(body));
+    response.end(JSON.stringify({ ...body, ...(typeof serverz === 'object' && serverz) }));
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   cleanUpAfterTest(() => {
@@ -95,11 +95,11 @@ describe('when only a standby is monitored', () => {
   });
 });
 
-it('lists channels through a proxy that forbids the endpoint serverz', async () => {
+it.each([403, 500])('lists channels if the endpoint serverz responds with %i', async (status) => {
   const broker = await StanBroker.start({ port: 0 });
   cleanUpAfterTest(() => broker.stop());
   const { url, clusterId } = broker;
-  const monitoringUrl = `http://${await serveMonitoring(undefined)}`;
+  const monitoringUrl = `http://${await serveMonitoring(status)}`;
   const result = await runCommand({ url, clusterId, monitoringUrl, cliEnv: {} }, 'channels', '--json');
   expect(result).toMatchObject({ exitCode: 0, err: '' });
 });
