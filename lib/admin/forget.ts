@@ -204,9 +204,12 @@ async function planRemoval(session: Session, wanted: Wanted): Promise<RemovalPla
     for (const candidate of found) {
       const { consumer } = candidate;
       // No handler reads several subjects or a view with one consumer, so such a consumer only shares the name.
-      const isOutOfScope = channel === undefined ? one.isView === true && isOfPackage : consumer?.subjects.length !== 1;
-      if (consumer?.isForeign === true && isOutOfScope) warnings.push(describeKeptConsumer(consumer));
-      else (isKept ? keptReplays : durables).push(candidate);
+      const isOutOfScope = channel === undefined ? one.isView === true : consumer?.subjects.length !== 1;
+      if (consumer?.isForeign === true && isOutOfScope && (isOfPackage || channel !== undefined)) {
+        warnings.push(describeForeignConsumer(consumer, isOfPackage));
+        if (isOfPackage) continue;
+      }
+      (isKept ? keptReplays : durables).push(candidate);
     }
   }
   if (durables.length === 0 && !hasRecords)
@@ -232,12 +235,12 @@ function listOwn(channel: ChannelInfo, target: Target): SubscriptionDetails[] {
   );
 }
 
-function describeKeptConsumer(consumer: ConsumerDetails): string {
+function describeForeignConsumer(consumer: ConsumerDetails, isKept: boolean): string {
   const subjects = listed(consumer.subjects.map((subject) => `"${subject}"`));
-  return (
-    `the consumer "${consumer.name}" of another program, which reads ${subjects}, is kept; if that program is ` +
-    `retired, run "${removeConsumerCommand(consumer)}"`
-  );
+  const result = isKept
+    ? `is kept; if that program is retired, run "${removeConsumerCommand(consumer)}"`
+    : 'loses its position on all of them';
+  return `the consumer "${consumer.name}" of another program, which reads ${subjects}, ${result}`;
 }
 
 function toAmbiguousError(name: string, channel: ChannelInfo, found: readonly SubscriptionDetails[]): AdminError {

@@ -105,6 +105,15 @@ contract(
       expect(await list()).toEqual([service]);
     });
 
+    it("--channel warns and deletes another program's consumer of several subjects if no service has its name", async () => {
+      const { subject, other, addForeign, list } = await createShop();
+      const name = fresh('legacy');
+      await addForeign({ durable_name: name, filter_subjects: [subject, other] });
+      const err = expect.stringContaining('loses its position on all of them');
+      expect(await forget(name, '--channel', subject)).toMatchObject({ exitCode: 0, err });
+      expect(await list()).not.toContain(name);
+    });
+
     it("keeps another program's consumer without a filter that is named like the service, also when repeated", async () => {
       const { service, addForeign, list } = await createShop();
       await addForeign();
