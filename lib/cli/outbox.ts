@@ -134,7 +134,7 @@ async function discardSubject(
     const events = `${refused} refused, ${waiting} waiting and ${later} delayed events of ${services.join(', ')} on ${request.subject}`;
     await askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
   };
-  const { done, warnings } = await outbox.discardAll({ ...request, confirm: isConfirmed ? undefined : confirm });
+  const { done, warnings } = await outbox.discardAll(isConfirmed ? request : { ...request, confirm, keepsNew: true });
   printWarnings(io, warnings);
   printMessage(io.stdout, `discarded ${formatCount(done, 'event')} on ${request.subject}`);
 }

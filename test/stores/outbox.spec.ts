@@ -3,6 +3,7 @@ import { MongoClient } from 'mongodb';
 import { once } from 'node:events';
 import { ClientStan, StanModule, StanOutbox } from 'nestjs-stan';
 import type { OutboxStore, StanEventStore } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import pg from 'pg';
@@ -776,6 +777,20 @@ function worksEndToEnd(
         err: 'discarded events from the outbox of "orders"\nkept 3 events that arrived in the meantime\n',
         left: ['new', 'rescheduled', 'other'],
       });
+    });
+
+    it('StanAdmin also discards the events that a confirmed service adds during confirm', async () => {
+      const { store } = create();
+      const [orders, tickets] = [await open(store), await open(store, 'tickets')];
+      const add = (outbox: typeof orders, id: string) => store.transaction((tx) => outbox.add(tx, createEvent(id)));
+      await add(orders, 'old');
+      const confirm = async () => {
+        await add(orders, 'new');
+        await add(tickets, 'other');
+      };
+      const { outbox } = new StanAdmin({ stores: [store] });
+      expect(await outbox.discardAll({ subject: 'orders', confirm })).toMatchObject({ done: 2 });
+      expect((await outbox.list()).items).toMatchObject([{ id: 'other' }]);
     });
 
     it('keeps a named event that is rescheduled during the question', async () => {

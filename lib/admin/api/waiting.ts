@@ -72,6 +72,8 @@ export interface OutboxDiscardAllRequest {
   readonly confirm?:
     | ((counts: Readonly<Record<OutboxItem['state'], number>>, services: readonly string[]) => void | Promise<void>)
     | undefined;
+  /** For the command's question: spares the events that are added or rescheduled during `confirm`. @internal */
+  readonly keepsNew?: boolean | undefined;
 }
 
 /**
@@ -85,7 +87,10 @@ export interface StanAdminOutbox {
   retry(request?: OutboxRequest): Promise<ActionResult>;
   /** Deletes one event, so that later events of its key are published. */
   discard(request: OutboxDiscardRequest): Promise<ActionResult>;
-  /** Deletes all events of a subject, including delayed ones. Events that are added during `confirm` stay, with a warning. */
+  /**
+   * Deletes all events of a subject, including delayed ones and any that are added during `confirm`. The events of a
+   * service that `confirm` did not receive stay, with a warning.
+   */
   discardAll(request: OutboxDiscardAllRequest): Promise<ActionResult>;
 }
 

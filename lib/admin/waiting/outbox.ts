@@ -77,19 +77,16 @@ export class Outbox implements Api.StanAdminOutbox {
   }
 
   async discardAll(request: Api.OutboxDiscardAllRequest): Promise<ActionResult> {
-    const rules = { service: is.text, subject: is.required(is.subject), confirm: is.callback };
+    const rules = { service: is.text, subject: is.required(is.subject), confirm: is.callback, keepsNew: is.flag };
     is.assertRequest('outbox.discardAll', request, rules);
-    const { service, subject, confirm } = request;
+    const { service, subject, confirm, keepsNew = false } = request;
     const counts = { waiting: 0, refused: 0, later: 0 };
     const filter = { service, subject };
     const parts: { readonly store: Store; readonly name: string; readonly snapshot: OutboxSnapshot | undefined }[] = [];
     for (const store of this.context.stores) {
       if (!(await store.read(({ outbox }) => outbox.exists()))) continue;
       // The snapshot comes first, so that the counts include all of its events.
-      const snapshot =
-        confirm === undefined
-          ? undefined
-          : await store.read(async ({ outbox }) => outbox.snapshot?.(filter), discardAllTimeoutMs);
+      const snapshot = keepsNew ? await store.read(async ({ outbox }) => outbox.snapshot?.(filter), discardAllTimeoutMs) : undefined;
       for (const [name, stats] of await readStats(store, filter)) {
         parts.push({ store, name, snapshot });
         for (const state of ['waiting', 'refused', 'later'] as const) counts[state] += stats[state];
