@@ -49,6 +49,9 @@ export class ChannelRun {
   async read(): Promise<RunEnd> {
     const { driver, request, resumeAt, take } = this.options;
     const complete = { ...request, queueGroup: undefined, ackWaitMs: 30_000, manualAck: true, resumeAt };
+    // The driver repeats an unconfirmed request in the next session. A server that has lost the channel must not get
+    // the durable, which would start at an old sequence and hide the restart.
+    void this.ended.then(() => (complete.durableName = undefined));
     const watch = setInterval(() => this.checkReplyTimeout(), silenceMs / 4);
     // The next session may be with a server that has lost its events.
     const stopListening = driver.on(({ type }) => type === 'sessionLost' && this.end({ type: 'stopped' }));

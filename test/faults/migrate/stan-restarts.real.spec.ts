@@ -1,5 +1,6 @@
-import { expect, it } from 'vitest';
-import { openStreams } from '../../../lib/migrate/open-streams.js';
+import { expect, it, vi } from 'vitest';
+import { StanDriver } from '../../../lib/drivers/stan/stan-driver.js';
+import { openCaughtUpStreams, openStreams } from '../../../lib/migrate/open-streams.js';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { readChannels } from '../../../lib/migrate/endpoints/channel-state.js';
 import { verifyCopy } from '../../../lib/migrate/verify-copy.js';
@@ -9,8 +10,9 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { fresh } from '../../support/fresh.js';
 import { startRealServer } from '../../support/real-server.js';
 import type { RealServerOptions } from '../../support/real-server.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { closeTopology, startTopology } from '../../support/topologies.js';
-import { eventually } from '../../support/wait.js';
+import { eventually, latch } from '../../support/wait.js';
 import { MigrationFixture, publish } from './fixture.js';
 import { TrackedService } from './tracked-service.js';
 import { MemoryMove } from './whole-move/memory-move.js';
@@ -103,6 +105,31 @@ it('events that reuse the sequences of forwarded ones are forwarded after a quie
     await move.succeed('status', '--wait');
     expect(await readState()).toMatchObject({ stream: { messages } });
   }
+});
+
+it('new events are forwarded if STAN restarts empty while the forwarder subscribes', async () => {
+  const { move, send, readState } = await startMove();
+  await send(3);
+  await move.succeed('copy', '--once');
+  await MigrationFixture.between(move.stan, move.nats).run(openCaughtUpStreams);
+  const proxy = await startTcpProxy(() => move.stan.port);
+  const subscribing = latch();
+  const { subscribe } = StanDriver.prototype;
+  const spy = vi.spyOn(StanDriver.prototype, 'subscribe').mockImplementation(function (this: StanDriver, ...args) {
+    if (args[0].durableName !== undefined && !subscribing.isOpen()) {
+      proxy.refuse();
+      subscribing.open();
+    }
+    return subscribe.apply(this, args);
+  });
+  cleanUpAfterTest(() => spy.mockRestore());
+  new MemoryMove(Object.create(move.stan, { url: { value: proxy.url } }), move.nats).startCopier();
+  await subscribing.promise;
+  await move.stan.restart({ state: 'lost' });
+  await send(2);
+  proxy.restore();
+  await move.succeed('status', '--wait');
+  expect(await readState()).toMatchObject({ stream: { messages: 5 } });
 });
 
 it('a channel whose events have all expired counts as restarted only if STAN has lost it', async () => {
