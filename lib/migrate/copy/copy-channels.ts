@@ -7,7 +7,7 @@ import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import type { Channelz, Storez } from '../../stan-monitoring/index.js';
 import { readChannels } from '../endpoints/channel-state.js';
 import { allChannels, describeWithAdvice, serveProblems } from '../endpoints/copier-problems.js';
-import { createSourceId } from '../endpoints/copy-source.js';
+import { createSourceId, findSourceIds } from '../endpoints/copy-source.js';
 import type { Endpoints } from '../endpoints/endpoints.js';
 import { computeMaxInFlight } from '../endpoints/in-flight.js';
 import { MigrationError } from '../endpoints/migration.error.js';
@@ -131,9 +131,10 @@ class Copier {
       await this.clock.sync();
       const states = await readChannels(this.endpoints);
       const { stan } = this.endpoints;
-      const known = states.find(({ stream }) => stream?.cluster === stan.clusterId && stream.sourceId !== undefined);
-      this.sourceId = known?.stream?.sourceId ?? this.sourceId ?? createSourceId(stan);
-      const stages = states.flatMap(({ stream }) => stream?.stage ?? []);
+      const streams = states.flatMap(({ stream }) => stream ?? []);
+      const [knownId] = findSourceIds(stan, new Map(states.map(({ channel }) => [channel.name, channel])), streams);
+      this.sourceId = knownId ?? this.sourceId ?? createSourceId(stan);
+      const stages = streams.flatMap(({ stage }) => stage ?? []);
       const isOpen = stages.length > 0 && stages.every((stage) => stage === 'open' || stage === 'finished');
       const context = { store, isOpen, count: states.length, sourceId: this.sourceId };
       for (const { channel, stream, behind } of states) {

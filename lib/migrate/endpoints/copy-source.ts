@@ -4,34 +4,38 @@
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
+import type { Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { StanEndpoint } from './endpoints.js';
 
 type Source = Pick<StanEndpoint, 'clusterId' | 'servers'>;
+type Channels = ReadonlyMap<string, Channelz>;
 
 export const createSourceId = (stan: Source): string => `${hashAddress(stan)}.${randomUUID()}`;
 
-/**
- * Selects a server's copies: those of its channels, and the unfinished ones that share a source id with one of them. A
- * server without channels is recognized only on the host and at the address with which its copy began.
- */
-export function selectOwnCopies(
-  stan: Source,
-  channels: ReadonlyMap<string, unknown>,
-  copies: Iterable<CopiedStream>,
-): CopiedStream[] {
+/** Selects a server's copies: those of its channels, and those of the channels that it has lost. */
+export function selectOwnCopies(stan: Source, channels: Channels, copies: Iterable<CopiedStream>): CopiedStream[] {
   const ofCluster = [...copies].filter(({ cluster }) => cluster === stan.clusterId);
-  if (channels.size === 0) {
-    const address = hashAddress(stan);
-    const found = ofCluster.filter(({ sourceId }) => sourceId?.startsWith(address) === true);
-    // A forwarded port may have led to several systems.
-    return new Set(found.map(({ sourceId }) => sourceId)).size === 1 ? found : [];
+  const ids = findSourceIds(stan, channels, ofCluster);
+  const isLost = ({ stage, sourceId }: CopiedStream): boolean =>
+    sourceId !== undefined && ids.has(sourceId) && (stage !== 'finished' || channels.size === 0);
+  return ofCluster.filter((stream) => channels.has(stream.channel) || isLost(stream));
+}
+
+/**
+ * Finds the source ids of a server in the copies of its channels. An unused channel is no evidence, since any
+ * subscriber creates it. A server without events is recognized only by the host and address with which its copy began.
+ */
+export function findSourceIds(stan: Source, channels: Channels, copies: readonly CopiedStream[]): Set<string> {
+  const isUnused = [...channels.values()].every(({ last_seq: last }) => last === 0);
+  const address = hashAddress(stan);
+  const ids = new Set<string>();
+  for (const { cluster, channel, sourceId } of copies) {
+    if (cluster !== stan.clusterId || sourceId === undefined || (channels.size > 0 && !channels.has(channel))) continue;
+    if (isUnused ? sourceId.startsWith(address) : channels.get(channel)?.last_seq !== 0) ids.add(sourceId);
   }
-  const ids = new Set(ofCluster.filter(({ channel }) => channels.has(channel)).map(({ sourceId }) => sourceId));
-  ids.delete(undefined);
-  return ofCluster.filter(
-    ({ channel, stage, sourceId }) => channels.has(channel) || (stage !== 'finished' && ids.has(sourceId)),
-  );
+  // A forwarded port may have led to several systems.
+  return isUnused && ids.size > 1 ? new Set() : ids;
 }
 
 /** Includes the host, since a name such as `localhost` depends on it, and omits credentials. */

@@ -196,6 +196,20 @@ it.each([0, 1])('a restarted system with the same cluster id and %i channels ski
   expect((await readState())?.stream).toEqual(before?.stream);
 });
 
+it('two systems with the same cluster id stay apart if they share an unused channel', async () => {
+  const { move, send, readState } = await startMove();
+  await send(3);
+  const other = new MemoryMove(await startRealServer({ clusterId: move.stan.clusterId }), move.nats);
+  await createChannel(other, 'mails');
+  for (const { stan, nats } of [move, other])
+    await (await MigrationFixture.between(stan, nats).stanDriver(fresh('reader'))).ensureChannel('shared');
+  await move.succeed('copy', '--once');
+  const before = await readState();
+  await other.succeed('copy', '--once');
+  for (const system of [move, other]) await system.succeed('status');
+  expect((await readState())?.stream).toEqual(before?.stream);
+});
+
 it('a missing channel counts as lost if STAN has another channel of the same migration', async () => {
   const { move } = await startMove();
   for (const channel of ['orders', 'mails']) {
