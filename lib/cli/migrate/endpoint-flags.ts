@@ -35,8 +35,8 @@ async function warnOfSkippedCopies(endpoints: Endpoints, io: CliIo): Promise<voi
   printMessage(
     io.stderr,
     `warning: skipped the copies of channels that STAN does not have: ${listed(channels)}. They may be from another ` +
-      'system with this cluster id. If this system has lost them, subscribe to them on STAN, and run this command ' +
-      'again while "migrate copy" is running',
+      'system with this cluster id, or STAN has deleted them as inactive. If this system still needs them, subscribe ' +
+      'to them on STAN, and run this command again while "migrate copy" is running',
   );
 }
 

@@ -38,7 +38,7 @@ export async function readChannels({ stan, jetstream }: Endpoints): Promise<Chan
   const server = await readActiveServer(stan);
   const channels = await listChannels(stan);
   const { copies, others } = await listStreams(jetstream);
-  const own = selectOwnCopies(stan, channels, copies.values());
+  const own = await selectOwnCopies(stan, channels, copies.values());
   const suspected = isLeader(server) ? own.filter((stream) => isAhead(stream, channels.get(stream.channel))) : [];
   // The copy of a busy channel is ahead of any list that was read before it.
   const current = suspected.length === 0 ? channels : await listChannels(stan);
@@ -70,10 +70,10 @@ export function isAhead(stream: CopiedStream, channel: Channelz | undefined): bo
   return getLastCopied(stream) > last && (stream.stage !== 'finished' || last > 0);
 }
 
-/** Lists the channels of unfinished copies that have this cluster id, but are not known to be from this system. */
+/** Lists the channels of unfinished copies that have this cluster id, but are neither on STAN nor known to be lost. */
 export async function listUnclaimedChannels({ stan, jetstream }: Endpoints): Promise<string[]> {
   const { copies } = await listStreams(jetstream, { skipsOffline: true });
-  const own = new Set(selectOwnCopies(stan, await listChannels(stan), copies.values()));
+  const own = new Set(await selectOwnCopies(stan, await listChannels(stan), copies.values()));
   return [...copies.values()]
     .filter((stream) => stream.cluster === stan.clusterId && stream.stage !== 'finished' && !own.has(stream))
     .map(({ channel }) => channel);

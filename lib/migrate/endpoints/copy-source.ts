@@ -4,6 +4,7 @@
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
+import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import type { Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { StanEndpoint } from './endpoints.js';
@@ -13,13 +14,24 @@ type Channels = ReadonlyMap<string, Channelz>;
 
 export const createSourceId = (stan: Source): string => `${hashAddress(stan)}.${randomUUID()}`;
 
-/** Selects a server's copies: those of its channels, and those of the channels that it has lost. */
-export function selectOwnCopies(stan: Source, channels: Channels, copies: Iterable<CopiedStream>): CopiedStream[] {
+/**
+ * Selects a server's copies: those of its channels, and those of the channels that it has lost. A channel that STAN may
+ * have deleted as inactive is not selected, since the copier would recreate it and could exhaust `max_channels`.
+ */
+export async function selectOwnCopies(
+  stan: StanEndpoint,
+  channels: Channels,
+  copies: Iterable<CopiedStream>,
+): Promise<CopiedStream[]> {
   const ofCluster = [...copies].filter(({ cluster }) => cluster === stan.clusterId);
+  if (ofCluster.every(({ channel }) => channels.has(channel))) return ofCluster;
   const ids = findSourceIds(stan, channels, ofCluster);
-  const isLost = ({ stage, sourceId }: CopiedStream): boolean =>
-    sourceId !== undefined && ids.has(sourceId) && (stage !== 'finished' || channels.size === 0);
-  return ofCluster.filter((stream) => channels.has(stream.channel) || isLost(stream));
+  const store = await stan.monitoring.storez();
+  return ofCluster.filter(({ channel, stage, sourceId }) => {
+    if (channels.has(channel)) return true;
+    if (sourceId === undefined || getChannelLimits(store, channel).max_inactivity > 0) return false;
+    return ids.has(sourceId) && (stage !== 'finished' || channels.size === 0);
+  });
 }
 
 /**

@@ -23,9 +23,8 @@ export async function listLostDurables(
   const known = new Set(onStan.map((durable) => toConsumerRef(durable).consumer));
   try {
     const { copies } = await listStreams(jetstream, { skipsOffline: true });
-    const streams = selectOwnCopies(stan, await listChannels(stan), copies.values()).filter(
-      ({ stage, consumerCount }) => stage !== 'finished' && consumerCount > 0,
-    );
+    const own = await selectOwnCopies(stan, await listChannels(stan), copies.values());
+    const streams = own.filter(({ stage, consumerCount }) => stage !== 'finished' && consumerCount > 0);
     const lost = await inParallel(streams, lookupConcurrency, async ({ name, channel }) => {
       const consumers: FoundConsumer[] = [];
       for await (const { items } of jetstream.api.listConsumers(name)) consumers.push(...(items as FoundConsumer[]));

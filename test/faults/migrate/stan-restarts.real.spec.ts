@@ -186,7 +186,7 @@ it.each([0, 1])('a restarted system with the same cluster id and %i channels ski
   await move.succeed('service', 'billing');
   const before = await readState();
 
-  const stan = await startRealServer({ clusterId: move.stan.clusterId, store: 'file', args: ['-mi', '1h'] });
+  const stan = await startRealServer({ clusterId: move.stan.clusterId, store: 'file' });
   const other = new MemoryMove(stan, move.nats);
   if (count > 0) await createChannel(other, 'mails');
   await stan.restart();
@@ -219,6 +219,18 @@ it('a missing channel counts as lost if STAN has another channel of the same mig
   await move.stan.restart({ state: 'lost' });
   await createChannel(move, 'mails');
   expect(await move.migrate('status')).toEqual({ code: 1, output: expect.stringMatching(/orders .*diverged/) });
+});
+
+it('a channel that STAN has deleted as inactive is skipped with a warning, and not recreated', async () => {
+  const { move, send } = await startMove({ args: ['-mi', '3s'] });
+  const monitoring = new StanMonitoring({ url: move.stan.monitoringUrl });
+  await send(3);
+  await move.succeed('copy', '--once');
+  const isDeleted = async () => (await monitoring.channelz('orders')) === undefined;
+  await eventually(isDeleted, { timeoutMs: 30_000 });
+  expect(await move.succeed('verify')).toMatch(/skipped the copies .*orders/);
+  await move.succeed('copy', '--once');
+  expect(await isDeleted()).toBe(true);
 });
 
 async function createChannel({ stan, nats }: MemoryMove, channel: string): Promise<void> {
