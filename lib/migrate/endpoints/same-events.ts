@@ -1,7 +1,9 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Driver } from '../../core/driver/driver.js';
+import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
+import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import type { Channelz } from '../../stan-monitoring/index.js';
 import { isAhead, toDiverged } from './channel-state.js';
@@ -49,7 +51,10 @@ export async function assertSameEvents(endpoints: Endpoints, channels: readonly 
   }
 }
 
-/** The same check for read-only commands, which marks the channels instead of waiting for the copier. */
+/**
+ * The same check for read-only commands, which marks the channels instead of waiting for the copier. If a server
+ * rejects the read, as for a user who may not read events, only the counters are compared.
+ */
 export async function markDiverged(endpoints: Endpoints, states: readonly ChannelState[]): Promise<ChannelState[]> {
   const selected = new Set(selectUnconfirmed(states));
   if (selected.size === 0) return [...states];
@@ -58,7 +63,12 @@ export async function markDiverged(endpoints: Endpoints, states: readonly Channe
     return await inParallel(states, lookupConcurrency, async (state) => {
       const { channel, stream, isDiverged } = state;
       if (isDiverged || stream === undefined || !selected.has(channel.name)) return state;
-      return (await hasOtherEvents(endpoints, session, stream, channel)) ? toDiverged(state) : state;
+      try {
+        return (await hasOtherEvents(endpoints, session, stream, channel)) ? toDiverged(state) : state;
+      } catch (error) {
+        if (isForbidden(error) || (error instanceof SubscribeFailedError && !error.retryable)) return state;
+        throw error;
+      }
     });
   } finally {
     await session.close();

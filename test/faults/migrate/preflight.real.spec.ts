@@ -1,5 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
+import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
 import { requestProblems } from '../../../lib/migrate/endpoints/copier-problems.js';
 import { toConsumerRef } from '../../../lib/migrate/positions/moved-consumer.js';
 import { findCopiedStream } from '../../../lib/migrate/endpoints/copied-stream.js';
@@ -35,6 +36,22 @@ async function start(natsConfig: string): Promise<{ migration: MigrationFixture;
   await reader.runToEnd('stan', 1, 20);
   return { migration, channel, service };
 }
+
+it('"status --json" works for a user who may not read events', async () => {
+  const permissions = 'permissions: { publish: { deny: ["$JS.API.STREAM.MSG.GET.>"] } }';
+  const { migration } = await start(account('', permissions));
+  const options = { once: true, replicas: 1, signal: new AbortController().signal };
+  await migration.run((endpoints) => copyChannels(endpoints, { ...options, onProgress: vi.fn(), onWarning: vi.fn() }));
+  expect(await migrate(migration, 'status', '--json')).toMatchObject({ code: 0 });
+});
+
+it('"status --json" works if a channel has reached max_subs', async () => {
+  const migration = await MigrationFixture.start('real', { args: ['-msu', '1'] });
+  await publish(await migration.stanDriver(fresh('publisher')), 'orders', 3);
+  await migration.startCopying();
+  await migration.waitUntilCaughtUp('orders');
+  expect(await migrate(migration, 'status', '--json')).toMatchObject({ code: 0 });
+});
 
 describe('the preflight check', () => {
   it.each([
