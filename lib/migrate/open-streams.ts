@@ -71,7 +71,8 @@ export async function openCaughtUpStreams(
 ): Promise<readonly ChannelState[]> {
   await assertLeader(endpoints.stan);
   const found = await readChannels(endpoints);
-  await assertSameEvents(endpoints, selectUnconfirmed(found.filter((state) => !isClosing(state))));
+  const comparable = found.filter((state) => !isClosing(state));
+  await assertSameEvents(endpoints, selectUnconfirmed(comparable, only));
   await assertServicesMoved(endpoints, found, only, leaving);
   if (only !== undefined) await joinExisting(endpoints, only);
   const states = await waitUntilCaughtUp(endpoints, ({ channel }) => only === undefined || channel.name === only);

@@ -28,10 +28,14 @@ const hasEvents = ({ channel, stream }: ChannelState): boolean => stream !== und
 const isFollowed = ({ channel: { subscriptions = [] } }: ChannelState): boolean =>
   subscriptions.some(({ client_id: clientId, max_inflight: window }) => clientId === copierClientId && window > 1);
 
-/** Picks the channels to compare: a sample, and all that the copier has not compared on this server. */
-export function selectUnconfirmed(states: readonly ChannelState[]): string[] {
+/**
+ * Picks the channels to compare: a sample, and all that the copier has not compared on this server.
+ * @param only - the single channel that a step changes, so that a fault in another one does not stop it
+ */
+export function selectUnconfirmed(states: readonly ChannelState[], only?: string): string[] {
   const sample = states.filter(hasEvents).slice(0, sampleSize);
   return states
+    .filter((state) => only === undefined || state.channel.name === only || sample.includes(state))
     .filter((state) => state.isDiverged || sample.includes(state) || (hasEvents(state) && !isFollowed(state)))
     .map(({ channel }) => channel.name);
 }

@@ -233,6 +233,16 @@ it('a channel that STAN has deleted as inactive is skipped with a warning, and n
   expect(await isDeleted()).toBe(true);
 });
 
+it('one channel can be opened although the stream of another belongs to a different cluster', async () => {
+  const { move, send } = await startMove();
+  await send(3);
+  await move.succeed('copy', '--once');
+  const other = new MemoryMove(await startRealServer(), move.nats);
+  for (const channel of ['audit', 'invoices', 'mails', 'orders']) await createChannel(other, channel);
+  other.startCopier();
+  await other.succeed('open', '--channel', 'mails');
+});
+
 async function createChannel({ stan, nats }: MemoryMove, channel: string): Promise<void> {
   const publisher = await MigrationFixture.between(stan, nats).stanDriver(fresh('publisher'));
   await publish(publisher, channel, 1);
