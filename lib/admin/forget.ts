@@ -72,7 +72,7 @@ export async function forget(context: AdminContext, request: ForgetRequest): Pro
   const prepare = async (): Promise<RemovalPlan> => {
     const plan = await planRemoval(session, wanted);
     if (!hasRecords) return plan;
-    for (const other of plan.ofOtherServices) await assertRecordsUnused(context, other);
+    for (const other of plan.ofOtherServices) await assertRecordsUnused(context, target, other);
     const shared = plan.ofOtherServices.map(
       (other) => `${describeNameClash(other)}: if it uses this event store, its records are deleted too`,
     );
@@ -123,8 +123,10 @@ async function countRecords({ stores }: AdminContext, selectors: readonly Servic
  * Inbox ids and parked events have a subject, which shows their service. Versions do not, so they prove nothing.
  * @throws AdminError if the other service is running, and a store has records of its subscription
  */
-async function assertRecordsUnused(context: AdminContext, other: SubscriptionDetails): Promise<void> {
+async function assertRecordsUnused(context: AdminContext, target: Target, other: SubscriptionDetails): Promise<void> {
   const [group, subject] = [getServiceName(other), other.subject];
+  // A subscription that has moved to the other service and its store leaves its old records behind.
+  if (target.history.some((claim) => claim.group === group && covers(claim.subject, subject))) return;
   const name = `${group}/${subject}`;
   const { inbox, runs } = await countRecords(context, [{ service: name, consumers: [name, name + runsSuffix] }]);
   let count = inbox + runs;

@@ -38,7 +38,10 @@ export async function checkStoreAdmin(store: StanEventStore, stores = [store]): 
   expect((await admin.parked.list({ service, subject })).items).toMatchObject([gap]);
   expect((await admin.parked.list({ subject: 'other' })).items).toEqual([]);
   expect((await admin.overview()).waiting).toEqual({ outbox: 0, parked: 2, delayed: 1 });
-  expect(await admin.outbox.discardAll({ subject, confirm: () => undefined, keepsNew: true })).toMatchObject({ done: 1, warnings: [] });
+  expect(await admin.outbox.discardAll({ subject, confirm: () => undefined, keepsNew: true })).toMatchObject({
+    done: 1,
+    warnings: [],
+  });
   expect(await admin.parked.retry(entity)).toMatchObject({ done: 2 });
   await expect(admin.parked.skip({ ...entity, upTo: 2, ifParked: 'reject' })).rejects.toMatchObject({
     code: 'STAN_REJECTED',

@@ -19,14 +19,14 @@ export class ServiceDirectory {
   /** For each group and subject, the claims of the most reliable source. Several mean that services share it. */
   private readonly byGroup = new Map<string, Map<string, Claim[]>>();
   private readonly claims: readonly Claim[];
-  /** Subscriptions that neither the last instance nor the broker has any more. */
-  private readonly retired: readonly Claim[];
   private readonly services: ReadonlySet<string>;
 
   /** @param services - names that are known to be services, even if they have no claims */
-  constructor(all: readonly Claim[] = [], services: Iterable<string> = []) {
+  constructor(
+    private readonly all: readonly Claim[] = [],
+    services: Iterable<string> = [],
+  ) {
     const claims = all.filter((claim) => !isRetired(claim));
-    this.retired = all.filter(isRetired);
     for (const claim of claims.toSorted((one, other) => getRank(one) - getRank(other))) {
       const bySubject = this.byGroup.get(claim.group) ?? new Map<string, Claim[]>();
       const known = bySubject.get(claim.subject) ?? [];
@@ -93,7 +93,7 @@ export class ServiceDirectory {
     // A retired group counts too, so that a repeated `forget` never moves on to the service's other groups.
     const isGroupMeant =
       prefersGroup &&
-      [...inScope, ...this.retired.filter(isInScope)].some(
+      [...inScope, ...this.all.filter(isRetired).filter(isInScope)].some(
         (claim) => claim.group === name && replayedSubject(claim.subject) === undefined,
       );
     const parsed = this.parse(name);
@@ -115,6 +115,7 @@ export class ServiceDirectory {
       group,
       groups,
       includes,
+      history: this.all.filter((claim) => claim.service === service && claim.source !== 'name'),
       control: resolved,
       claims,
       others: inScope.filter((claim) => claim.control === resolved && !claims.includes(claim)),
@@ -190,6 +191,8 @@ export interface Target {
   readonly groups: readonly string[];
   /** False for a subscription of another service, even if its group has the same name. */
   readonly includes: (group: string, subject: string) => boolean;
+  /** All subscriptions that the service has had, including those that another service has taken over. */
+  readonly history: readonly Claim[];
   readonly control: string;
   readonly claims: readonly Claim[];
   /** The service's other subscriptions, on the subject if the query has one. */
@@ -227,6 +230,7 @@ function toAmbiguousError(name: string, services: readonly string[]): AdminError
   );
 }
 
+/** Whether neither the last instance nor the broker has the subscription any more. */
 const isRetired = ({ source, isAbsent }: Claim): boolean => source === 'former-record' && isAbsent === true;
 const getRank = ({ source }: Claim): number => sources.indexOf(source);
 const getService = ({ service }: Claim): string => service;

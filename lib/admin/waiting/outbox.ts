@@ -86,7 +86,9 @@ export class Outbox implements Api.StanAdminOutbox {
     for (const store of this.context.stores) {
       if (!(await store.read(({ outbox }) => outbox.exists()))) continue;
       // The snapshot comes first, so that the counts include all of its events.
-      const snapshot = keepsNew ? await store.read(async ({ outbox }) => outbox.snapshot?.(filter), discardAllTimeoutMs) : undefined;
+      const snapshot = keepsNew
+        ? await store.read(async ({ outbox }) => outbox.snapshot?.(filter), discardAllTimeoutMs)
+        : undefined;
       for (const [name, stats] of await readStats(store, filter)) {
         parts.push({ store, name, snapshot });
         for (const state of ['waiting', 'refused', 'later'] as const) counts[state] += stats[state];

@@ -129,13 +129,13 @@ contract(
       const warned = { exitCode: 0, err: expect.stringContaining('another service reads') };
 
       /** Both services handle one event, and then the first one stops. */
-      async function startTwo(options: object, table: string, isShared: boolean) {
+      async function startTwo(options: object, table: string, isShared: boolean, movedSubject?: string) {
         const [group, first, schema] = [fresh('audit'), fresh('orders'), postgres.schema()];
         const count = async (where = schema) =>
           (await postgres.pool.query(`SELECT FROM ${where}.${table} WHERE consumer NOT LIKE '%#runs'`)).rows.length;
         const run = async (service: string, where: string) => {
           const store = new PostgresEventStore(fromPg(postgres.pool), { schema: where });
-          const subject = fresh('paid');
+          const subject = movedSubject ?? fresh('paid');
           const app = await start(service, subject, { ...durableQueue(group), ...options }, { store });
           const before = await count(where);
           await (await t.client()).emitAsync(subject, service);
@@ -157,6 +157,12 @@ contract(
         const { forgetGroup, count } = await startTwo(options, table, true);
         expect(await forgetGroup()).toMatchObject(failure('another service reads'));
         expect(await count()).toBe(2);
+      });
+
+      it('warns and deletes the old inbox ids if the group has moved to that service and its store', async () => {
+        const { forgetGroup, count } = await startTwo(inbox, 'inbox', false, fresh('paid'));
+        expect(await forgetGroup()).toMatchObject(warned);
+        expect(await count()).toBe(0);
       });
 
       it('forgets both groups in turn if both services are stopped', async () => {

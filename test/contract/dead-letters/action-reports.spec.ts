@@ -76,23 +76,29 @@ contract(
       expect(results.map(({ done }) => done).sort()).toEqual([0, 2]);
     });
 
-    t.only('clientIdIsExclusive', 'with its own client id, waits for the lock until limits.timeMs is over', async () => {
-      const { service } = await startOrders([undefined, undefined]);
-      const create = (limits = {}) => createAdmin({ clientId: fresh('admin'), limits }).deadLetters;
-      const [isEditing, isEdited] = [latch(), latch()];
-      const edit = async (payload: Buffer) => {
-        isEditing.open();
-        await isEdited.promise;
-        return payload;
-      };
-      const first = create().replay({ service, sequences: [1], edit });
-      await isEditing.promise;
-      const second = create().replay({ service, all: true });
-      const limited = await create({ timeMs: 3_000 }).replay({ service, all: true }).finally(() => isEdited.open());
-      expect(limited).toMatchObject({ done: 0, remaining: 1, warnings: [expect.stringContaining('is changing')] });
-      expect(await first).toMatchObject({ steps: [{ sequence: 1 }] });
-      expect(await second).toMatchObject({ steps: [{ sequence: 2 }] });
-    });
+    t.only(
+      'clientIdIsExclusive',
+      'with its own client id, waits for the lock until limits.timeMs is over',
+      async () => {
+        const { service } = await startOrders([undefined, undefined]);
+        const create = (limits = {}) => createAdmin({ clientId: fresh('admin'), limits }).deadLetters;
+        const [isEditing, isEdited] = [latch(), latch()];
+        const edit = async (payload: Buffer) => {
+          isEditing.open();
+          await isEdited.promise;
+          return payload;
+        };
+        const first = create().replay({ service, sequences: [1], edit });
+        await isEditing.promise;
+        const second = create().replay({ service, all: true });
+        const limited = await create({ timeMs: 3_000 })
+          .replay({ service, all: true })
+          .finally(() => isEdited.open());
+        expect(limited).toMatchObject({ done: 0, remaining: 1, warnings: [expect.stringContaining('is changing')] });
+        expect(await first).toMatchObject({ steps: [{ sequence: 1 }] });
+        expect(await second).toMatchObject({ steps: [{ sequence: 2 }] });
+      },
+    );
 
     it('finishes its batch when the admin is closed', async () => {
       const { service, deadLetters } = await startOrders([undefined, undefined, undefined]);

@@ -14,7 +14,8 @@ async function serveMonitoring(serverz: object | number): Promise<string> {
   const body = { cluster_id: 'c', server_id: 'a', version: '0.25.6', type: 'FILE', limits, total: 0 };
   const server = createServer((request, response) => {
     if (request.url?.includes('channel=') === true) return void response.writeHead(404).end('Channel not found');
-    if (typeof serverz === 'number' && request.url?.includes('serverz') === true) return void response.writeHead(serverz).end();
+    if (typeof serverz === 'number' && request.url?.includes('serverz') === true)
+      return void response.writeHead(serverz).end();
     // As on STAN 0.17.
     response.statusCode = request.url?.includes('isFTActive') === true ? 404 : 200;
     response.end(JSON.stringify({ ...body, ...(typeof serverz === 'object' && serverz) }));
