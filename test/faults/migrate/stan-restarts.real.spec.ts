@@ -239,6 +239,8 @@ it('one channel can be opened although the stream of another belongs to a differ
   await move.succeed('copy', '--once');
   const other = new MemoryMove(await startRealServer(), move.nats);
   for (const channel of ['audit', 'invoices', 'mails', 'orders']) await createChannel(other, channel);
+  // The first three copies are the sample that identifies the system, so they must exist before the step.
+  expect((await other.migrate('copy', '--once')).output).toContain('orders');
   other.startCopier();
   await other.succeed('open', '--channel', 'mails');
 });
