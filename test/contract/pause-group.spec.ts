@@ -20,6 +20,9 @@ contract(
       };
       const client = await t.client();
       const slow = await start(() => finished);
+      // The rule must also hold for a member that has been paused before.
+      await slow.pause({ subject });
+      await slow.resume({ subject });
       await emitAll(client, subject, [1, 2, 3]);
       await eventually(() => slow.load()[0].waiting === 2);
       const fast = await start(() => Promise.resolve());
@@ -34,6 +37,21 @@ contract(
       await fast.resume({ subject });
       await slow.resume({ subject });
       await eventually(() => expect(seen).toEqual(new Set([1, 2, 3, 4])));
+    });
+
+    it("with startAt 'first', rereads its history if all members restart during the pause", async () => {
+      const subject = fresh('orders');
+      const seen: number[] = [];
+      const controllers = [listenerFor(subject, { queueGroup: 'mail', startAt: 'first' }, (id) => void seen.push(id))];
+      const start = () => t.app({ controllers, server: { control: fresh('control') } });
+      const members = [await start(), await start()];
+      await emitAll(await t.client(), subject, [1, 2]);
+      await eventually(() => seen.length === 2);
+
+      for (const { server } of members) await server.pause({ subject });
+      for (const member of members) await member.close();
+      await start();
+      await eventually(() => expect(seen.slice(2)).toEqual([1, 2]));
     });
   },
   { clock: 'real' },

@@ -80,6 +80,8 @@ export class ConsumerBinding {
   /** Whether a reconnect has found that the consumer made deliveries which did not arrive here. */
   private hasDeliveredElsewhere = false;
   private wasSoleReader = false;
+  /** Whether the handler has `startAt: 'new'`. After a pause, `request.startAt` is its position instead. */
+  private startsAtNew: boolean;
   private checking: Promise<void> | undefined;
 
   constructor(
@@ -89,6 +91,7 @@ export class ConsumerBinding {
   ) {
     const { request, group } = subscription;
     this.request = request;
+    this.startsAtNew = request.startAt === 'new';
     this.isFirstReader = group?.addReader(consumer) ?? true;
     this.expectedDeliveries = group?.getDeliveryCount(consumer) ?? 0;
     this.notices = new ConsumerNotices(request, host);
@@ -121,6 +124,7 @@ export class ConsumerBinding {
   }
 
   continueFrom(previous: ConsumerBinding): void {
+    this.startsAtNew = previous.startsAtNew;
     this.followed.continueFrom(previous.followed);
   }
 
@@ -374,8 +378,9 @@ export class ConsumerBinding {
   private async remove(unackedCount: number): Promise<void> {
     const { stream, consumer } = this;
     if (stream === undefined || !this.host.isReady()) return;
-    // No single member knows the position of the whole group.
-    if (this.request.isGroupPaused?.() === true && this.hasOtherMembers) return;
+    // No single member knows the position of the whole group. But with another `startAt`, members that restart during
+    // the pause expect the history, which a kept consumer would skip.
+    if (this.startsAtNew && this.request.isGroupPaused?.() === true && this.hasOtherMembers) return;
     const { api } = this.host;
     try {
       if (this.request.queueGroup !== undefined) {
