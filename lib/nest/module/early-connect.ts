@@ -15,9 +15,11 @@ import { isRealClient } from './mock-client.js';
 export function provideEarlyConnect(clientToken: InjectionToken): Provider {
   const useFactory = (client: ClientStan, modules?: ModulesContainer): object => {
     if (!isRealClient(client)) return {};
-    const start = modules === undefined ? undefined : (startsByApp.get(modules) ?? new AppStart(modules));
+    // The app runs on another copy of Nest, which is not patched.
+    if (modules === undefined) return { onModuleInit: () => client[hook]() };
+    const start = startsByApp.get(modules) ?? new AppStart(modules);
     const onModuleInit = (): void => {
-      start?.add(client);
+      start.add(client);
       if (!overridesHook(client)) client[hook]();
     };
     return { onModuleInit };

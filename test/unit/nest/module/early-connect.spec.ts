@@ -7,6 +7,7 @@ import { ClientStan, StanModule } from 'nestjs-stan';
 import { filter, firstValueFrom } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
 
+import { provideEarlyConnect } from '../../../../lib/nest/module/early-connect.js';
 import { brokers } from '../../../support/brokers.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
@@ -147,5 +148,11 @@ describe('a subclass from overrideProvider()', () => {
     await start(client);
     expect(client.onApplicationBootstrap).toHaveBeenCalledOnce();
     expect(makeDriver).not.toHaveBeenCalled();
+  });
+
+  it('gets its hook early if the app runs on another copy of Nest, which injects no ModulesContainer', () => {
+    const client = Object.assign(new ClientStan(options), { onApplicationBootstrap: vi.fn() });
+    provideEarlyConnect(ClientStan).useFactory(client, undefined).onModuleInit();
+    expect(client.onApplicationBootstrap).toHaveBeenCalledOnce();
   });
 });
