@@ -66,7 +66,10 @@ function readShownFields(exception: HttpException): ShownFields {
   if (!hasToJson(exception)) return { response, message: exception.message };
   const shown = toFields(exception.toJSON());
   const includesResponse = isDeepStrictEqual({ ...shown, ...toFields(response) }, shown);
-  return includesResponse ? { response, ...shown } : shown;
+  if (!includesResponse) return shown;
+  // For a response without a text, Nest builds the message from the words of the class name, which are no secret.
+  const isDefaultMessage = exception.message.split(' ').every((word) => exception.constructor.name.includes(word));
+  return { response, message: isDefaultMessage ? exception.message : shown.message };
 }
 
 /** The fields that JSON would carry. A value without fields stands for a message. */

@@ -37,6 +37,23 @@ describe('the reply for an HttpException', () => {
     expect(toPublicError(withToJson(toJSON, 'card 4242'))).not.toHaveProperty('response');
   });
 
+  it.each([{ message: ['id is missing'] }, { code: 7 }, { message: 'no', response: 'declined' }])(
+    'is unchanged by a toJSON() that returns the whole response %j',
+    (given) => {
+      const expected = toPublicError(new HttpException(given, 402));
+      expect(toPublicError(withToJson(() => given, given))).toStrictEqual(expected);
+    },
+  );
+
+  it('has no message that toJSON() omits, although it shows the response', () => {
+    const given = { code: 7 };
+    const exception = Object.assign(
+      withToJson(() => given, given),
+      { message: 'card 4242' },
+    );
+    expect(toPublicError(exception)).toHaveProperty('message', name);
+  });
+
   it('is withheld if its toJSON() throws', () => {
     expect(toPublicError(withToJson(() => JSON.parse('')))).toBeUndefined();
   });
