@@ -47,6 +47,8 @@ const reach = {
   beforeRestart: 15_000,
   /** A process that resumes after a SIGSTOP handles its buffered events until it notices that its session is dead. */
   after: 6_000,
+  /** A resumed leader keeps delivering, even events that are stored just then, until it learns of its successor. */
+  stepDown: 500,
 } as const;
 
 /** What differs between the brokers. */
@@ -172,8 +174,8 @@ function copiesOf(runs: readonly Run[], keyOf: (run: Run) => string): Map<string
 }
 
 /**
- * The runs that a resumed leader may have caused. It sends only the deliveries that were waiting for a quorum when it
- * froze, so their events cannot have run long before that, and each resume explains one repeat of an event.
+ * The runs that a resumed leader may have caused. It continues from where it froze, so its events cannot have run long
+ * before that, and each resume explains one repeat of an event.
  */
 function findResentRuns(runs: readonly Run[], resumes: readonly RecordOf<'leaderResumes'>[]): Set<Run> {
   const resent = new Set<Run>();
@@ -182,7 +184,7 @@ function findResentRuns(runs: readonly Run[], resumes: readonly RecordOf<'leader
     for (const { frozenAt, at } of resumes) {
       if (first.startedAt < frozenAt - reach.before) continue;
       const followsResume = ({ redelivered, storedAt, startedAt }: Run): boolean =>
-        !redelivered && storedAt <= at && at <= startedAt && startedAt <= at + reach.after;
+        !redelivered && storedAt <= at + reach.stepDown && at <= startedAt && startedAt <= at + reach.after;
       // A first run is no repeat, but it may be out of order.
       if (followsResume(first)) resent.add(first);
       const repeat = all.find((run) => followsResume(run) && !resent.has(run));

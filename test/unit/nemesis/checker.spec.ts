@@ -144,6 +144,16 @@ describe('the nemesis checker', () => {
       expect(check(history().frozeLeader(500).handled(2, old).frozeLeader(500).handled(2, old))).toEqual([]);
     });
 
+    it('allows a repeat of an event that was stored before the leader stepped down', () => {
+      const repeat = (afterMs: number) => {
+        const resumed = history().frozeLeader(500);
+        const stored = { storedAt: resumed.records.at(-1)!.at + afterMs };
+        return check(resumed.rest(afterMs).published(3).handledByAll(3, stored).handled(3, stored));
+      };
+      expect(repeat(30)).toEqual([]);
+      expect(repeat(1_000)).toEqual(repeated);
+    });
+
     it('allows an event of the backlog to run late, and once more', () => {
       const late = history().published(3).published(4).rest(60_000).handledByAll(4).frozeLeader(500);
       expect(check(late.handledByAll(3, old).handled(3, old))).toEqual([]);
