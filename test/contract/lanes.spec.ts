@@ -92,10 +92,11 @@ contract('lanes', (t) => {
       if (event.id === 'k0' && event.version === 1 && !isFixed) throw new Error('planned failure');
       order.succeed(event);
     });
+    // A backlog arrives at once. An event that came later than the failed one could expire just as its turn begins.
+    await emitAll(await t.client(), subject, interleaveEvents(3, 6));
     const { server } = await t.app({ controllers: [listener] });
     const expired: number[] = [];
     server.on('deliverySkipped', ({ reason, sequence }) => reason === 'expired' && expired.push(sequence));
-    await emitAll(await t.client(), subject, interleaveEvents(3, 6));
     await t.eventually(() => order.count('k1') === 6 && order.count('k2') === 6, { what: 'other keys' });
     expect(order.count('k0')).toBe(1);
     expect(server.load()).toMatchObject([{ lanes: 1, waiting: 4 }]);
