@@ -187,7 +187,7 @@ export class DeliveryPipeline {
 
   private acked(event: TrackedEvent, isSent: boolean): void {
     if (event.source.kind === 'delivered') this.duplicates.settled(event.message);
-    this.fixed?.endClaim(event, 'acked');
+    this.fixed?.recordAck(event);
     this.table.update(event);
     this.stalls.recordProgress();
     this.scheduler.settled(event);

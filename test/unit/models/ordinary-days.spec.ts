@@ -168,6 +168,16 @@ const days = {
       { type: 'deploy', atMs: 1_500, stopsFirst: true },
     ],
   },
+  'a lane is behind, and its handler acks after it has returned': {
+    instances: 1,
+    runMs: 5,
+    hasLane: true,
+    ackAfterMs: 300,
+    episodes: [
+      { type: 'slow', atMs: 0, forMs: 300, runMs: ackWaitMs * 0.8 },
+      { type: 'burst', atMs: 1, count: 24, keys: 1, gapMs: 400 },
+    ],
+  },
   'the head of a lane is deferred for several ack waits': {
     instances: 1,
     runMs: 5,

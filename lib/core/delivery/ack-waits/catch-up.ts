@@ -7,12 +7,14 @@ import type { TrackedEvent } from '../tracked-event.js';
  *
  * The server prefers the member with the fewest unacked events [STAN-ACK-1]. So if the awaited event returns to this
  * instance, the events that have waited behind it are unlikely to move either, and may start with a smaller reserve.
+ * That relies on this instance skipping their redeliveries, which it does not do between a handler's return and its ack.
  */
 export class CatchUp {
   private readonly awaited = new WeakSet<TrackedEvent>();
   private returnedAtMs = -Infinity;
   private peerSeenAtMs = -Infinity;
   private lastSequence: number | undefined;
+  private acksAfterReturn = false;
 
   /** Call it when an event may not start before its redelivery. */
   recordWait(event: TrackedEvent): void {
@@ -30,9 +32,13 @@ export class CatchUp {
     else if (wasAwaited) this.returnedAtMs = nowMs;
   }
 
-  /** Whether an awaited event has returned since this event arrived. */
-  isBehind({ arrivedAtMs, source, tries }: TrackedEvent): boolean {
-    return arrivedAtMs < this.returnedAtMs && tries === 0 && source.kind === 'delivered';
+  recordAck({ state }: TrackedEvent): void {
+    if (state !== 'running') this.acksAfterReturn = true;
+  }
+
+  /** Whether the event may start with a smaller reserve, since an awaited event has returned after it arrived. */
+  appliesTo({ arrivedAtMs, source, tries }: TrackedEvent): boolean {
+    return arrivedAtMs < this.returnedAtMs && tries === 0 && source.kind === 'delivered' && !this.acksAfterReturn;
   }
 
   /** Whether no other member seems to have received anything since the event arrived. */

@@ -144,7 +144,12 @@ export class FixedAckWait extends AckWaitPolicy {
     (source.claims ?? claims).claim(pending.message, { fromMs, untilMs });
   }
 
-  endClaim({ pending, source }: TrackedEvent, outcome: ClaimOutcome): void {
+  recordAck(event: TrackedEvent): void {
+    this.endClaim(event, 'acked');
+    if (this.setup.options.ackMode === 'manual') this.catchUp.recordAck(event);
+  }
+
+  private endClaim({ pending, source }: TrackedEvent, outcome: ClaimOutcome): void {
     if (pending !== undefined) (source.claims ?? this.setup.claims)?.end(pending.message, outcome);
   }
 
@@ -163,7 +168,7 @@ export class FixedAckWait extends AckWaitPolicy {
     if (!this.isShared || this.isTimelyRetry(event, nowMs)) return event.tries > 0 ? this.timeoutMs : 0;
     const { options } = this.setup;
     const reserveMs = this.getReserveMs(event, 1);
-    if (!this.catchUp.isBehind(event) || this.areClaimsIgnored) return reserveMs;
+    if (!this.catchUp.appliesTo(event) || this.areClaimsIgnored) return reserveMs;
     if (this.catchUp.isAlone(event))
       return Math.min(reserveMs, acksOnStart(options) ? (this.lateByMs.get(event) ?? 0) : this.lastRunMs);
     // Only a lane keeps waiting for redeliveries while other members receive events.
