@@ -59,7 +59,7 @@ export class DeliveryPipeline {
         : new FixedAckWait(setup);
     this.extendable = policy instanceof ExtendableAckWait ? policy : undefined;
     this.fixed = policy instanceof FixedAckWait ? policy : undefined;
-    this.monitor = new AckWaitMonitor(setup, policy, (event) => this.fixed?.isClaimed(event) === true);
+    this.monitor = new AckWaitMonitor(setup, policy, (event) => this.fixed?.mayOutlastAckWait(event) === true);
     this.scheduler = new Scheduler(setup, this.table, policy, {
       lastArrivalMs: () => this.monitor.lastArrivalMs,
       runsHandler: ({ source, message }) =>
@@ -67,7 +67,7 @@ export class DeliveryPipeline {
       decode: (message) => this.runner.inOwnContext(setup.decode, message),
       onDequeued: (event, nowMs) => {
         this.extendable?.restartAckWait(event, nowMs);
-        this.fixed?.claimIfLate(event, nowMs);
+        this.fixed?.recordStart(event, nowMs);
       },
       run: (event) => this.runner.start(event),
       onExpired: (message) => this.skip(message, 'expired'),

@@ -19,8 +19,7 @@ export class AckWaitMonitor {
   constructor(
     private readonly setup: DeliveryPipelineSetup,
     private readonly policy: AckWaitPolicy,
-    /** A claimed event may safely outlast its ack wait. */
-    private readonly isClaimed: (event: TrackedEvent) => boolean,
+    private readonly mayOutlastAckWait: (event: TrackedEvent) => boolean,
   ) {}
 
   get lastArrivalMs(): number {
@@ -66,7 +65,7 @@ export class AckWaitMonitor {
   private warnIfNear(event: TrackedEvent, tookMs: number): void {
     const { ackWaitMs, reservedMs = 0 } = this.setup.options;
     const isNear = tookMs > reservedMs + (ackWaitMs - reservedMs) * nearAckWait;
-    if (isNear && !this.isClaimed(event) && this.warnings.allows()) this.warn(event, tookMs);
+    if (isNear && !this.mayOutlastAckWait(event) && this.warnings.allows()) this.warn(event, tookMs);
   }
 
   private warn({ message }: TrackedEvent, tookMs: number, more?: { readonly orderAtRisk: true }): void {

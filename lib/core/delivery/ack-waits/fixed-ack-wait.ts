@@ -23,6 +23,7 @@ export class FixedAckWait extends AckWaitPolicy {
   private newSessionAtMs = -Infinity;
   private readonly catchUp = new CatchUp();
   private readonly claimedUntilMs = new WeakMap<TrackedEvent, number>();
+  private readonly renewedByMs = new WeakMap<TrackedEvent, number>();
   /** How much of its ack wait had elapsed when the event arrived, if it was redelivered to the same member. */
   private readonly lateByMs = new WeakMap<TrackedEvent, number>();
 
@@ -45,7 +46,8 @@ export class FixedAckWait extends AckWaitPolicy {
   }
 
   override getTimeForRetryMs(event: TrackedEvent): number {
-    return super.getTimeForRetryMs(event) - this.timeoutMs;
+    const renewedMs = this.expectsRenewal(event) ? this.setup.options.ackWaitMs : -Infinity;
+    return Math.max(super.getTimeForRetryMs(event), renewedMs) - this.timeoutMs;
   }
 
   override onAwaited(event: TrackedEvent): void {
@@ -77,8 +79,18 @@ export class FixedAckWait extends AckWaitPolicy {
     if (isNewSession) this.newSessionAtMs = this.reconnectedAtMs;
   }
 
+  /** Whether the event's current run may safely outlast its ack wait. */
+  mayOutlastAckWait(event: TrackedEvent): boolean {
+    return this.isClaimed(event) || this.expectsRenewal(event);
+  }
+
+  /** An event that starts early to catch up also has the ack wait of the redelivery that it would have waited for. */
+  private expectsRenewal(event: TrackedEvent): boolean {
+    return this.setup.clock.nowMs() < (this.renewedByMs.get(event) ?? -Infinity);
+  }
+
   /** Whether the other members were asked to skip the event during its current run. */
-  isClaimed(event: TrackedEvent): boolean {
+  private isClaimed(event: TrackedEvent): boolean {
     return this.setup.clock.nowMs() < (this.claimedUntilMs.get(event) ?? -Infinity);
   }
 
@@ -132,7 +144,13 @@ export class FixedAckWait extends AckWaitPolicy {
   }
 
   /** Call it when a queued event starts. */
-  claimIfLate(event: TrackedEvent, nowMs: number): void {
+  recordStart(event: TrackedEvent, nowMs: number): void {
+    if (this.catchUp.appliesTo(event) && event.ackWaitLeftMs(nowMs) <= this.getReserveMs(event, 1))
+      this.renewedByMs.set(event, event.ackDeadlineMs + redeliveryDelayMs);
+    this.claimIfLate(event, nowMs);
+  }
+
+  private claimIfLate(event: TrackedEvent, nowMs: number): void {
     const { claims } = this.setup;
     const { pending, source } = event;
     if (claims === undefined || pending === undefined) return;
