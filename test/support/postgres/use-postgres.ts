@@ -1,6 +1,7 @@
 import { chmod, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { afterAll, beforeAll } from 'vitest';
 import { EmbeddedPostgres } from '../../../sample-app/database/embedded-postgres.js';
@@ -54,8 +55,27 @@ export async function startPostgres(): Promise<{ url: string; stop: () => Promis
     EmbeddedPostgres.start({ folder: join(folder, 'data'), port: await freePort() }),
   );
   const stop = async () => {
+    await letConnectionsClose(postgres.url);
     await postgres.stop();
     await rm(folder, { recursive: true, force: true });
   };
   return { url: postgres.url, stop };
+}
+
+/**
+ * `pool.end()` resolves before its connections have closed. If Postgres stops in between, it sends them an error, which
+ * is unhandled on a pool without a listener. Connections that are still in use delay this by one second.
+ */
+async function letConnectionsClose(connectionString: string): Promise<void> {
+  const others = `SELECT FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()`;
+  const client = new pg.Client({ connectionString, connectionTimeoutMillis: 5_000, query_timeout: 5_000 });
+  client.on('error', () => undefined);
+  try {
+    await client.connect();
+    for (let tries = 0; tries < 50 && (await client.query(others)).rowCount !== 0; tries++) await sleep(20);
+  } catch {
+    // The test has stopped Postgres or used up its connections.
+  } finally {
+    await client.end();
+  }
 }
