@@ -23,7 +23,8 @@ contract(
           controllers: [
             listenerFor(
               subject,
-              { ...durableQueue(fresh('orders')), ackWaitMs: 2_000 },
+              // With a shorter ack wait, a killed JetStream server can look like a consumer reset.
+              { ...durableQueue(fresh('orders')), ackWaitMs: 3_000 },
               (id: number) => void handled.push(id),
             ),
           ],
