@@ -33,6 +33,8 @@ for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]
   edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');
 run('node', join(root, 'scripts', 'api-check.mjs'), '--write');
+// The version changes where the upgrade notes wrap, and the gate checks that.
+run('npm', 'run', 'format');
 run('git', 'commit', '-am', `Release ${version}`);
 const commit = git('rev-parse', 'HEAD');
 
