@@ -117,15 +117,18 @@ contract(
       const handled = new Set<number>();
       const deadLettered = new Set<number>();
       const failures = new Map<number, number>();
+      // STAN stores an event twice if a late confirmation makes the client resend it.
+      const idsBySequence = new Map<number, number>();
       const isPastLimit = (count: number) => count > maxDeliveries + 1;
       let isOutage = true;
       const handle = handler(() => isOutage);
       const listener = listenerFor(subject, { ackWaitMs: 1_000, maxDeliveries, ...options }, (id: number, context) => {
+        idsBySequence.set(context.getSequence(), id);
         handle(id, context.getRedeliveryCount() + 1);
         if (id < events) handled.add(id);
       });
       const { server, client } = await startServiceApp(t.broker, { options: { service }, controllers: [listener] });
-      server.on('deadLettered', ({ sequence }) => deadLettered.add(sequence));
+      server.on('deadLettered', ({ sequence }) => deadLettered.add(idsBySequence.get(sequence)!));
       server.on('handlerError', ({ sequence, deliveries }) => {
         failures.set(sequence, deliveries);
         if (isPastLimit(deliveries)) isOutage = false;

@@ -150,7 +150,7 @@ contract(
         startServiceApp(t.broker, { options: { service, clientId }, controllers });
       await startInstance(fresh('a'));
       await emitAll((await startInstance(fresh('b'))).client, subject, upTo(50));
-      await eventually(() => failures === 50, patiently);
+      await eventually(() => failures >= 50, patiently);
       await eventually(async () => {
         expect((await readFindings()).filter((finding) => finding.service === service)).toMatchObject([
           {
