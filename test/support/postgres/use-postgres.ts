@@ -1,13 +1,13 @@
 import { chmod, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { afterAll, beforeAll } from 'vitest';
 import { EmbeddedPostgres } from '../../../sample-app/database/embedded-postgres.js';
 import { freePort } from '../free-port.js';
 import { fresh } from '../fresh.js';
 import { retryStart } from '../start-retries.js';
+import { eventually } from '../wait.js';
 import { createDataDirectory } from './data-directory.js';
 
 /** A database of its own for each test that asks for one. */
@@ -72,9 +72,9 @@ async function letConnectionsClose(connectionString: string): Promise<void> {
   client.on('error', () => undefined);
   try {
     await client.connect();
-    for (let tries = 0; tries < 50 && (await client.query(others)).rowCount !== 0; tries++) await sleep(20);
+    await eventually(async () => (await client.query(others)).rowCount === 0, { timeoutMs: 1_000, intervalMs: 20 });
   } catch {
-    // The test has stopped Postgres or used up its connections.
+    // Connections are still in use, or the test has stopped Postgres.
   } finally {
     await client.end();
   }
