@@ -9,6 +9,7 @@ import type { Contract } from '../../support/contract.js';
 import { contract, emitAll, listenerFor, Recorder, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { collectingLogger } from '../../support/stan-app.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually } from '../../support/wait.js';
 
 interface ConsumerDescription {
@@ -169,13 +170,18 @@ contract(
     it('recreates a deleted stream, and keeps publishing and consuming', async () => {
       const [subject, seen] = [fresh('orders'), new Recorder<number>()];
       const client = await t.client();
+      const proxy = await startTcpProxy(() => t.broker.port);
       await t.app({
+        server: { servers: proxy.url },
         controllers: [listenerFor(subject, durableQueue('orders'), (id: number, context) => seen.add(id, context))],
       });
       await emitAll(client, subject, upTo(3));
       await eventually(() => seen.count === 3);
       const { ask } = await connectOperator(t);
+      // If nats-server creates a stream while it is still deleting one of that name, the new one may never ack.
+      proxy.delay(1_000, 'toClient');
       await ask(`STREAM.DELETE.${toStreamName(subject)}`);
+      proxy.restore();
       await emitAll(client, subject, [3, 4, 5]);
       await eventually(() => expect(seen.data).toEqual(upTo(6)), { timeoutMs: 20_000 });
       expect(seen.sequences.slice(3)).toEqual([1, 2, 3]);
