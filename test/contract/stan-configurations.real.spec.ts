@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { StanAdmin } from 'nestjs-stan/admin';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { emitAll, listenerFor, upTo } from '../support/contract.js';
@@ -52,7 +53,39 @@ describe.skipIf(!findRealServer())('a real nats-streaming-server', () => {
     expect(await runCommand(broker, 'dead-letters', 'drop', '1', ...flags)).toEqual({
       exitCode: 0,
       out: 'dead letter 1 dropped\n',
-      err: expect.stringMatching(/continuing without a lock .*maximum connections exceeded/),
+      err: expect.stringMatching(/continuing without a lock .*could not connect/),
+    });
+  });
+
+  describe('if an admin with its own client id cannot connect for the lock', () => {
+    const setUp = async () => {
+      const broker = await startRealServer();
+      await (await startStanClient(broker)).emitAsync('orders:dead', JSON.parse(createDeadLetterBytes({}).toString()));
+      const proxy = await startTcpProxy(() => broker.port);
+      const admin = new StanAdmin({
+        servers: proxy.url,
+        clusterId: broker.clusterId,
+        clientId: 'ann',
+        monitoring: broker.monitoringUrl,
+        timeoutMs: 2_000,
+      });
+      cleanUpAfterTest(() => admin.close());
+      const queue = 'orders:dead';
+      await admin.deadLetters.list({ queue });
+      return { proxy, drop: () => admin.deadLetters.drop({ queue, sequences: [1] }) };
+    };
+
+    // A full server closes the socket, so its reason does not always reach the client.
+    it('drops the dead letter while its first connection is up', async () => {
+      const { proxy, drop } = await setUp();
+      proxy.refuseNew();
+      await expect(drop()).resolves.toMatchObject({ steps: [{ sequence: 1 }] });
+    });
+
+    it('fails during an outage', async () => {
+      const { proxy, drop } = await setUp();
+      proxy.refuse();
+      await expect(drop()).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED' });
     });
   });
 

@@ -72,9 +72,14 @@ export class TcpProxy {
     for (const link of this.links) link.reset();
   }
 
+  /** Resets every new connection, and keeps the open ones. */
+  refuseNew(): void {
+    this.network.refuses = true;
+  }
+
   /** Breaks every open connection and resets every new one. */
   refuse(): void {
-    this.network.refuses = true;
+    this.refuseNew();
     this.cut();
   }
 

@@ -94,15 +94,12 @@ async function withLockingClientId<T>(
   return session.withClientId(lockingClientId(request), begin).catch((cause: unknown) => {
     // The original error suggests another client id, which does not help here.
     if (cause instanceof DuplicateClientIdError) throw toLockedError(request, undefined, cause);
-    if (own === undefined || hasBegun || !isForbidden(cause)) throw cause;
+    // A full server may reset the socket without giving a reason. Only the other connection tells that from an outage.
+    const isRefused = cause instanceof ConnectFailedError && own?.driver.isReady() === true;
+    if (hasBegun || !isRefused) throw cause;
     warnOfMissingLock(request, cause);
     return work(own);
   });
-}
-
-/** No subject contains the client id, so a server can only forbid the connection as a whole. */
-function isForbidden(error: unknown): boolean {
-  return error instanceof ConnectFailedError && /authorization violation|connections exceeded/i.test(error.reason);
 }
 
 function warnOfMissingLock({ purpose, warn }: LockRequest, error: unknown): void {
