@@ -23,8 +23,7 @@ contract(
           controllers: [
             listenerFor(
               subject,
-              // With a shorter ack wait, a killed JetStream server can look like a consumer reset.
-              { ...durableQueue(fresh('orders')), ackWaitMs: 3_000 },
+              { ...durableQueue(fresh('orders')), ackWaitMs: 2_000 },
               (id: number) => void handled.push(id),
             ),
           ],

@@ -89,10 +89,10 @@ export class StreamPosition {
     }
   }
 
-  /** There are `count` heartbeats per ack wait. */
+  /** There are `count` heartbeats per ack wait, which may be a fraction. */
   heartbeat(count: number): void {
     this.heartbeatMarks.push(this.last);
-    if (this.heartbeatMarks.length > count + 1) this.heartbeatMarks.shift();
+    if (this.heartbeatMarks.length > Math.ceil(count) + 1) this.heartbeatMarks.shift();
   }
 
   /** Whether a handled event should be handled again because the consumer was reset. */

@@ -72,6 +72,15 @@ describe("a subscription's record of handled events", () => {
     expect(handlesAgain(consumer(position), message(at))).toBe(isAgain);
   });
 
+  it.each([2 / 3, 1, 5 / 3])('keeps a position for a whole ack wait of %d heartbeats', (count) => {
+    const memory = new StreamPosition({} as JetStreamApi);
+    for (let sequence = 1; sequence <= 5; sequence += 1) {
+      memory.arrived(message(sequence));
+      memory.heartbeat(count);
+    }
+    expect(memory.handledTo.sequence).toBe(count > 1 ? 3 : 4);
+  });
+
   it('is discarded if the stream is a different one', () => {
     expect(memoryAt(20).handlesAgain(consumer({ sent: 19 }), message(20), false)).toBe(true);
   });
