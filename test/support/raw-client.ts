@@ -64,7 +64,9 @@ export async function connectRawClient(
         subscription.on('ready', resolve);
       });
       // STAN confirms a subscription before it sends the stored messages.
-      await eventually(() => messages.length >= storedCount, { what: 'the stored messages', timeoutMs: 60_000 });
+      // A SQL store on a busy machine sends little more than one message per millisecond.
+      const timeoutMs = 60_000 + storedCount;
+      await eventually(() => messages.length >= storedCount, { what: 'the stored messages', timeoutMs });
       return messages;
     },
   };

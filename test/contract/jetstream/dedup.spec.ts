@@ -23,6 +23,7 @@ contract(
       proxy.swallow('toClient');
       const receipts = Promise.all(upTo(50).map((id) => client.emitAsync(subject, id)));
       await eventually(async () => expect(await t.broker.facts.storedCount(subject)).toBe(51));
+      await eventually(() => proxy.hasLostBytes, { what: 'an ack to be lost' });
       proxy.restore();
       expect(new Set((await receipts).map(({ attempts, duplicate }) => `${attempts} ${String(duplicate)}`))).toEqual(
         new Set(['2 true']),
