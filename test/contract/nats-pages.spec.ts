@@ -75,7 +75,8 @@ contract(
         await t.rawClient();
         const row = await newest();
         expect(row).toMatchObject({ kind: 'Client', type: 'nats', ip: '127.0.0.1', lang: 'node' });
-        expect(row.in_msgs).toBeGreaterThan(0);
+        // The server counts a message after it has processed it, so the reply can arrive first.
+        await t.eventually(async () => expect((await rows(`cid=${row.cid}`))[0]?.in_msgs).toBeGreaterThan(0));
         expect(row.subscriptions).toBeGreaterThan(0);
         const [withSubjects] = await rows(`cid=${row.cid}&subs=1`);
         expect(withSubjects?.subscriptions_list).toHaveLength(row.subscriptions);
