@@ -15,6 +15,9 @@ interface StoredMessage {
   };
 }
 
+/** The client's default of 1 s is too short on a busy machine, and one late reply restarts a whole `readAll()`. */
+const requestOptions = { timeout: 20_000 };
+
 /** A plain JetStream client with the same methods as the raw STAN client. */
 export async function connectRawJetStreamClient(url: string, clientId: string): Promise<RawClient> {
   const nats = await connect({ servers: url, name: clientId, reconnect: false });
@@ -28,7 +31,7 @@ export async function connectRawJetStreamClient(url: string, clientId: string): 
     stan: undefined as unknown as Stan,
     publish: async (subject, data) => {
       const stream = await streamOf(nats, subject);
-      const ack = (await nats.request(subject, data)).json<{ seq?: number }>();
+      const ack = (await nats.request(subject, data, requestOptions)).json<{ seq?: number }>();
       if (ack.seq === undefined) throw new Error(`"${subject}" was not stored`);
       return `${stream}:${ack.seq}`;
     },
@@ -44,7 +47,7 @@ export async function connectRawJetStreamClient(url: string, clientId: string): 
 }
 
 async function ask<ApiResponse>(nats: NatsConnection, subject: string, body: unknown): Promise<ApiResponse> {
-  return (await nats.request(`$JS.API.${subject}`, JSON.stringify(body))).json<ApiResponse>();
+  return (await nats.request(`$JS.API.${subject}`, JSON.stringify(body), requestOptions)).json<ApiResponse>();
 }
 
 async function streamOf(nats: NatsConnection, subject: string): Promise<string> {
