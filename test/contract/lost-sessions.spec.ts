@@ -94,7 +94,7 @@ contract(
     it('still handles every event if the server lost its state and its clock is behind', async () => {
       const subject = fresh('orders');
       const { clusterId } = t.broker;
-      const ahead = await StanBroker.start({ clusterId, clock: 'virtual' });
+      const ahead = await StanBroker.start({ port: 0, clusterId, clock: 'virtual' });
       cleanUpAfterTest(() => ahead.close());
       await ahead.advance(3_600_000);
       let port = ahead.port;
