@@ -6,7 +6,7 @@
 # Shared by all services of the shop.
 x-service: &service
   build: { context: .., dockerfile: infra/Dockerfile }
-  image: nestjs-stan-sample:1.0.0-rc.1
+  image: nestjs-stan-sample:1.0.0
   depends_on:
     # The broker's image has no shell for a health check; the services wait for it themselves.
     nats-streaming: { condition: service_started }
