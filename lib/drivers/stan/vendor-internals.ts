@@ -17,6 +17,8 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   on(event: string, listener: (argument: unknown) => void): this;
   /** The NATS connection; `undefined` once the client's own `close()` has finished. */
   readonly nc: NatsConnection | undefined;
+  /** Read again for each request. */
+  readonly options: { connectTimeout: number };
   /** Subject and body of the client's pings, with which the driver pings too. */
   readonly pingRequests?: string;
   readonly pingBytes?: Buffer;
@@ -37,6 +39,8 @@ export interface StanClient extends Omit<Stan, 'subscribe' | 'on'> {
   removeAck: (this: StanClient, guid: string) => VendorPendingPublish | undefined;
   /** Ends the client at once: clears its ping timer, fails open publishes with `error`, and closes the connection. */
   closeWithError(event: string, error: unknown): void;
+  /** Clears the ping timer and fails open publishes. Called however the client ends. */
+  cleanupOnClose: (this: StanClient, error: unknown) => void;
   /** Creates the message callback of `subscribe()`, which receives latin1 strings. */
   processMsg: () => (text: string) => void;
   subscribe(subject: string, options: unknown): StanSubscriptionObject;
@@ -129,8 +133,10 @@ export interface SelectedServer {
 
 const stanMembers = {
   nc: 'an object',
+  options: 'an object',
   removeAck: 'a function',
   closeWithError: 'a function',
+  cleanupOnClose: 'a function',
   processMsg: 'a function',
 } as const satisfies Partial<Record<keyof StanClient, MemberKind>>;
 

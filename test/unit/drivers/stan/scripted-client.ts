@@ -122,6 +122,7 @@ export class ScriptedClient extends EventEmitter {
   pingRequests: string | undefined = '_STAN.pings';
   pingBytes: Buffer | undefined = Buffer.from('id');
   pingTimer: object = {};
+  readonly options = {};
   ackSubscription: number | undefined = 1;
   readonly subscriptions: ScriptedSubscription[] = [];
   readonly subMap: Record<string, ScriptedSubscription> = {};
@@ -148,6 +149,8 @@ export class ScriptedClient extends EventEmitter {
     this.subMap[made.inbox] = made;
     return made;
   }
+
+  cleanupOnClose(): void {}
 
   closeWithError(event: string): void {
     this.ends.push(event);
