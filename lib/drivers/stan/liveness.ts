@@ -3,6 +3,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import { systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
 import { PeriodicTask } from '../../core/util/periodic-task.js';
+import { startReplyTimeout, toVendorTimeoutMs } from './reply-timeout.js';
 import type { NatsConnection } from './vendor-internals.js';
 
 export interface TransportMonitorListener {
@@ -19,11 +20,12 @@ export interface TransportMonitorListener {
  */
 export class TransportMonitor {
   private lost = false;
-  /** Replies from an earlier epoch are ignored. */
-  private epoch = 0;
+  /** Stops the timeout of the ping in flight, and ignores its reply. */
+  private cancelPing: (() => void) | undefined;
 
   constructor(
     private readonly options: Pick<ResolvedConnectionOptions, 'clientId' | 'connectTimeoutMs' | 'maxPingsOut'>,
+    private readonly clock: Clock,
     private readonly listener: TransportMonitorListener,
   ) {}
 
@@ -33,7 +35,7 @@ export class TransportMonitor {
 
   /** Call on every disconnect, also while a probe is in flight. */
   markLost(): void {
-    this.epoch += 1;
+    this.cancelPing?.();
     if (this.lost) return;
     this.lost = true;
     this.listener.onLost();
@@ -45,30 +47,38 @@ export class TransportMonitor {
    */
   probe(target: PingTarget | undefined): void {
     if (!this.lost) return;
-    this.epoch += 1;
+    this.cancelPing?.();
     if (target === undefined) this.restore();
-    else this.ping(target, this.epoch, 1);
+    else this.ping(target, 1);
   }
 
   /** Stops reporting: the session is ending. */
   stop(): void {
     this.lost = false;
-    this.epoch += 1;
+    this.cancelPing?.();
   }
 
-  private ping(target: PingTarget, epoch: number, attempt: number): void {
+  private ping(target: PingTarget, attempt: number): void {
     const { clientId, connectTimeoutMs, maxPingsOut } = this.options;
-    target.nats.requestOne(target.subject, target.body, {}, connectTimeoutMs, (reply) => {
-      if (epoch !== this.epoch) return;
+    let isCancelled = false;
+    const settle = (reply: unknown): void => {
+      if (isCancelled) return;
+      this.cancelPing?.();
       if (reply instanceof Error) {
-        if (attempt < maxPingsOut) this.ping(target, epoch, attempt + 1);
+        if (attempt < maxPingsOut) this.ping(target, attempt + 1);
         else this.giveUp(new SessionLostError(clientId, 'pings timed out after the reconnect'), false);
         return;
       }
       // An empty reply means "registered". Anything else is the error "replaced or no longer registered".
       if (typeof reply === 'string' && reply.length === 0) this.restore();
       else this.giveUp(createUnknownClientError(clientId), true);
-    });
+    };
+    const cancelTimeout = startReplyTimeout(this.clock, connectTimeoutMs, () => settle(new Error('ping timeout')));
+    this.cancelPing = () => {
+      isCancelled = true;
+      cancelTimeout();
+    };
+    target.nats.requestOne(target.subject, target.body, {}, toVendorTimeoutMs(connectTimeoutMs), settle);
   }
 
   private restore(): void {

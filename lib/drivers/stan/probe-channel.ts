@@ -3,14 +3,15 @@ import type { EventIdentity } from '../../core/driver/same-channel.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { probeAckWaitSecs } from '../../core/reports/channel-info.js';
-import { afterRealTime, setImmediate } from '../../core/util/clock.js';
+import { afterRealTime } from '../../core/util/clock.js';
 import { MsgProto } from './msg-proto.js';
+import { startReplyTimeout } from './reply-timeout.js';
 import { toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
 
 /**
  * Opens a temporary subscription, waits up to `waitMs` for its first event, and closes it. A timeout does not end the
- * session, since a handler that blocks the event loop can cause one.
+ * session, since a probe that stays on the server takes no events from other subscriptions.
  * @throws StanError if the server does not confirm the subscription, or the connection is lost meanwhile
  */
 export async function probeChannel(
@@ -60,10 +61,8 @@ function waitFor(
       stopListening();
       resolve(error);
     };
-    // After a blocked event loop, the timer fires before the socket is read.
-    const cancelTimeout = afterRealTime(session.clock, ms, () => {
-      setImmediate(() => done(new Error(`no reply within ${ms} ms`)));
-    });
+    const onTimeout = (): void => done(new Error(`no reply within ${ms} ms`));
+    const cancelTimeout = startReplyTimeout(session.clock, ms, onTimeout, afterRealTime);
     const stopListening = session.onEnd(done);
     listen(done);
   });

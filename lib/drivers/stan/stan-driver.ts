@@ -23,12 +23,13 @@ import {
 } from '../../core/errors/connection.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { Problem } from '../../core/reports/problems.js';
-import { isDoneWithin, queueMicrotask, setImmediate } from '../../core/util/clock.js';
+import { afterAtMost, isDoneWithin, queueMicrotask } from '../../core/util/clock.js';
 import type { EncodedData } from '../../core/util/encoded-data.js';
 import { CoreClient } from '../shared/core-client.js';
 import { Reconnector } from '../shared/reconnector.js';
 import type { FailedAttempt, DriverDependencies } from '../shared/reconnector.js';
 import { DataLimit } from './publish-message.js';
+import { startReplyTimeout } from './reply-timeout.js';
 import type { VendorConnect } from './stan-client.js';
 import { createStanCore } from './stan-core.js';
 import { hasDuplicateInProcess, registerClient } from './stan-error-mapping.js';
@@ -160,16 +161,16 @@ export class StanDriver implements Driver {
   /** STAN does not report that a channel is empty, so only silence shows it. */
   async readLast(subject: string, emptyAfterMs: number): Promise<LastEvent | undefined> {
     let last = undefined as LastEvent | undefined;
-    let onArrival: () => void;
-    const arrived = new Promise<void>((resolve) => (onArrival = resolve));
+    let stopWaiting: () => void;
+    const waiting = new Promise<void>((resolve) => (stopWaiting = resolve));
     const request = createProbeRequest(subject, 'lastReceived');
     const subscription = await this.subscribe(request, ({ timestampNs, headerText, data }) => {
       last = { timestampNs, headerText, data };
-      onArrival();
+      stopWaiting();
     });
-    await isDoneWithin(emptyAfterMs, arrived, this.reconnector.clock);
-    // After a blocked event loop, the timer fires before the socket is read.
-    await new Promise((resolve) => setImmediate(resolve));
+    const cancelTimeout = startReplyTimeout(this.reconnector.clock, emptyAfterMs, () => stopWaiting(), afterAtMost);
+    await waiting;
+    cancelTimeout();
     await subscription.close();
     if (last === undefined && !this.isReady()) throw this.reconnector.whyNotUp('subscribe');
     return last;

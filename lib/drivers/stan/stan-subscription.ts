@@ -22,6 +22,7 @@ import { LostAckDetector } from './lost-ack-detector.js';
 import { MsgProto, varint, varintLength, writeVarint } from './msg-proto.js';
 import type { OutboundCommands } from './outbound-commands.js';
 import { probeChannel } from './probe-channel.js';
+import { startReplyTimeout } from './reply-timeout.js';
 import { classifyStanError } from './server-errors.js';
 import { getErrorText, toErrorOptions, toSubscribeError } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
@@ -245,17 +246,7 @@ export class StanSubscription implements DriverSubscription {
     const { subject } = this.request;
     let isRejected = false;
     return new Promise((resolve, reject) => {
-      // When the vendor closes a connection, it forgets its requests, and emits none of the events below.
-      const stopListening = session.onEnd((reason) => {
-        reject(reason instanceof StanClosedError ? new StanClosedError('subscribe') : reason);
-      });
-      native.on('ready', () => {
-        stopListening();
-        this.lastSession = session;
-        attachment.confirm();
-        resolve();
-      });
-      native.on('timeout', (error: unknown) => {
+      const onTimeout = (error?: unknown): void => {
         // After the confirmation, a timeout belongs to a close request, which handles it. A request that NATS denied
         // for permissions also times out, and was already rejected.
         if (attachment.isReady || isRejected) return;
@@ -263,11 +254,26 @@ export class StanSubscription implements DriverSubscription {
         attachment.end();
         reject(timeout);
         session.fail(timeout);
+      };
+      const cancelTimeout = startReplyTimeout(session.clock, this.options.connectTimeoutMs, onTimeout);
+      // When the vendor closes a connection, it forgets its requests, and emits none of the events below.
+      const stopListening = session.onEnd((reason) => {
+        cancelTimeout();
+        reject(reason instanceof StanClosedError ? new StanClosedError('subscribe') : reason);
       });
+      native.on('ready', () => {
+        cancelTimeout();
+        stopListening();
+        this.lastSession = session;
+        attachment.confirm();
+        resolve();
+      });
+      native.on('timeout', onTimeout);
       native.on('error', (error: unknown) => {
-        // As above.
+        // After the confirmation, an error belongs to a close request.
         if (attachment.isReady) return;
         isRejected = true;
+        cancelTimeout();
         stopListening();
         attachment.end();
         session.discard(native);

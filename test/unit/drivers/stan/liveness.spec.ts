@@ -1,10 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { TransportMonitor } from '../../../../lib/drivers/stan/liveness.js';
+import { FakeClock } from '../../../support/fake-clock.js';
 
 const timedOut = new Error('timeout');
 
 /** A monitor whose probes the test replies to, in the order in which they were sent. */
 class Harness {
+  readonly clock = new FakeClock();
   readonly reported: string[] = [];
   readonly timeoutsMs: number[] = [];
   private readonly open: ((reply: unknown) => void)[] = [];
@@ -19,15 +21,12 @@ class Harness {
     subject: 'pings',
     body: Buffer.from('id'),
   };
-  readonly watch = new TransportMonitor(
-    { clientId: 'orders', connectTimeoutMs: 700, maxPingsOut: 3 },
-    {
-      onLost: () => this.reported.push('lost'),
-      onRestored: () => this.reported.push('restored'),
-      onSessionLost: ({ message }, forgotten) =>
-        this.reported.push(`${forgotten ? 'forgotten' : 'silent'}: ${message.includes('orders') ? 'orders' : ''}`),
-    },
-  );
+  readonly watch = new TransportMonitor({ clientId: 'orders', connectTimeoutMs: 700, maxPingsOut: 3 }, this.clock, {
+    onLost: () => this.reported.push('lost'),
+    onRestored: () => this.reported.push('restored'),
+    onSessionLost: ({ message }, forgotten) =>
+      this.reported.push(`${forgotten ? 'forgotten' : 'silent'}: ${message.includes('orders') ? 'orders' : ''}`),
+  });
 
   reply(reply: unknown): void {
     this.open.shift()?.(reply);
@@ -68,14 +67,23 @@ describe('the session transport monitor', () => {
     expect(harness.reported).toEqual(['lost', 'restored']);
   });
 
-  it('probes up to the limit of outstanding pings, each within the connect timeout', () => {
+  it('probes up to the limit of outstanding pings', () => {
     const harness = lostAndBack();
     harness.reply(timedOut);
     harness.reply(timedOut);
     expect(harness.reported).toEqual([]);
     harness.reply('');
     expect(harness.reported).toEqual(['restored']);
-    expect(harness.timeoutsMs).toEqual([700, 700, 700]);
+    expect(harness.timeoutsMs).toHaveLength(3);
+    expect(harness.clock.pendingCount()).toBe(0);
+  });
+
+  it('waits for the connect timeout after each probe if the server is silent', async () => {
+    const harness = lostAndBack();
+    await harness.clock.advance(3 * 700 - 1);
+    expect(harness.reported).toEqual([]);
+    await harness.clock.advance(1);
+    expect(harness.reported).toEqual(['silent: orders']);
   });
 
   it('ends the session when the last probe gets no reply', () => {

@@ -167,7 +167,7 @@ describe('a new subscription', () => {
     const harness = await Harness.connected();
     const adding = harness.add();
     await nextTurn();
-    await harness.clock.advance(harness.firstConnectTimeoutMs - 1);
+    harness.clock.block(harness.firstConnectTimeoutMs - 1);
     harness.requested[0]!.emit('error', held);
     await nextTurn();
     expect(harness.pauses[0]!.ms).toBe(1);
@@ -358,7 +358,7 @@ describe('the subscriptions of a lost session', () => {
     const { harness } = await lost(1);
     const attaching = harness.subscriptions.attachAll(harness.session);
     await nextTurn();
-    await harness.clock.advance(harness.firstConnectTimeoutMs + 1);
+    harness.clock.block(harness.firstConnectTimeoutMs + 1);
     harness.requested[0]!.emit('error', new Error('stan: invalid subject'));
     await nextTurn();
     expect(harness.failedAttempts).toHaveLength(1);
