@@ -41,7 +41,7 @@ export class GroupRecovery {
     if (this.missing.delete(sequence) && this.missing.size === 0) void Promise.resolve().then(() => this.close());
   }
 
-  /** An event that last arrived before `sinceMs` has been redelivered to another member. */
+  /** Marks the unacked events that arrived since `sinceMs` for rereading. Older ones have gone to another member. */
   markMissing(sinceMs: number): void {
     for (const [sequence, atMs] of this.unacked) if (atMs >= sinceMs) this.missing.add(sequence);
   }

@@ -174,7 +174,7 @@ export class PingMonitor {
     if (this.missCount === 0) this.missedSince = sentAt;
     this.missCount += 1;
     if (this.missCount === maxMissedPings) this.listener.onSilent();
-    // The timeout was delay enough.
+    // Retries at once, since the timeout has already spaced the pings.
     this.ping();
   }
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/util/clock.js';
 
-/** Fewer can be caused by leader elections, which lose the acks of their last second [STAN-FO-4]. */
+/** A leader election loses the acks of its last second, so one or two lost acks prove nothing [STAN-FO-4]. */
 const maxLostAcks = 3;
 
 /**
@@ -19,7 +19,7 @@ export class LostAckDetector {
     private readonly clock: Pick<Clock, 'nowMs'>,
   ) {}
 
-  /** Call for the ack of a redelivered event. Tracks that event if the one tracked so far has not come back. */
+  /** Call for the ack of a redelivered event. Switches to that event if the tracked event's ack has worked. */
   recordAck(sequence: number): void {
     const nowMs = this.clock.nowMs();
     if (this.isExpired(nowMs)) {

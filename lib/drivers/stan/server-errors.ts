@@ -29,8 +29,8 @@ const report = 'report this as a bug: the server cannot parse the request';
 const invalidOption = 'correct the option';
 
 /**
- * Every error that a STAN server returns, except those of its disk or database. No transient error proves that an event
- * was not stored [STAN-FO-8].
+ * Every error that a STAN server returns, except those of its disk or database. After a transient error, an event may
+ * still have been stored [STAN-FO-8].
  * Source: nats-streaming-server 0.25.6 server/server.go, stores/; hashicorp/raft 1.6.0 api.go.
  */
 export const stanErrors: readonly StanServerError[] = [

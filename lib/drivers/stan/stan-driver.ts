@@ -73,8 +73,8 @@ export class StanDriver implements Driver {
   private session: StanSession | undefined;
   private lastSession: StanSession | undefined;
   /**
-   * How often the STAN server may have restarted without its state although the id of the NATS server is the same. With
-   * `-ns` the two are separate processes.
+   * Counts the signs that STAN has restarted without its state. The id of the NATS server does not always show that,
+   * since with `-ns` the two are separate processes.
    */
   private possibleRestartCount = 0;
   private attemptCount = 0;
@@ -254,7 +254,7 @@ export class StanDriver implements Driver {
   }
 
   /**
-   * Makes it the current session. Returns true if the server may have changed since the previous session.
+   * Makes `session` the current session. Returns true if the server may have changed since the previous session.
    * @throws StanError if close() was called or the session was lost in the meantime
    */
   private adopt(session: StanSession): boolean {

@@ -33,8 +33,9 @@ export class StanSubscription implements DriverSubscription {
   private attachment: Attachment | undefined;
   private closing: Promise<void> | undefined;
   private attaching: { readonly session: StanSession; readonly done: Promise<void> } | undefined;
-  /** The last session in which it was confirmed, and when that session ended or the subscription was closed. */
+  /** The last session in which the server confirmed this subscription. */
   private lastSession: StanSession | undefined;
+  /** When that session ended, or the subscription was closed. */
   private lostAtMs = 0;
   /** The newest event that was received. */
   private lastSequence = 0;
@@ -182,8 +183,8 @@ export class StanSubscription implements DriverSubscription {
    */
   private flush(attachment: Attachment): Promise<void> {
     const { session } = attachment;
-    // A flush counts only if it reaches the server process that confirmed the durable. After a long wait in the queue,
-    // an earlier flush may have timed out because the server was restarting.
+    // A flush must reach the server process that confirmed the durable. If it waits long in the queue, the server may
+    // have restarted meanwhile, so a late flush does not count.
     const deadlineMs = session.clock.nowMs() + this.options.connectTimeoutMs / 2;
     return this.scheduleFlush(async () => {
       if (!attachment.isLive()) return;
@@ -237,7 +238,7 @@ export class StanSubscription implements DriverSubscription {
     const waitMs = serverChanged && session.isAtEmbeddedBroker() ? embeddedSilenceMs : this.options.connectTimeoutMs;
     const event = await probeChannel(session, request.subject, { sequence: lastSequence }, waitMs);
     const channel = compareChannel({ sequence: lastSequence, timestampNs: lastTimestampNs }, event);
-    // If the events have only expired, starting over in a silent channel repeats nothing.
+    // A silent channel is new, or all of its events have expired. In both cases, starting over repeats nothing.
     return channel === 'unknown' ? serverChanged || event === undefined : channel === 'replaced';
   }
 
@@ -315,7 +316,7 @@ export class StanSubscription implements DriverSubscription {
   }
 }
 
-/** The embedded broker sends a stored event right after its confirmation, so a test need not wait long for none. */
+/** The embedded broker sends a stored event right after its confirmation, so a short silence means there is none. */
 const embeddedSilenceMs = 100;
 
 /** One subscription in one session. It ends with the session, or when it is closed. */
@@ -323,7 +324,7 @@ class Attachment implements MessageOrigin {
   private closed = false;
   /** True once the server has confirmed it. */
   isReady = false;
-  /** True once it is known that the server has stored who reads this durable. */
+  /** True once the server has written this durable's new subscriber to disk. */
   isFlushed = false;
   hasNewEvents = false;
   /** Acks of messages that arrived before the confirmation; the server sends the two over different connections. */
@@ -515,7 +516,7 @@ const lineFeed = 0x0a;
  */
 export class AckEncoder {
   private readonly fields: Buffer;
-  /** Everything before the sequence, by the length of the sequence in bytes, which is part of the command's size. */
+  /** The bytes before the sequence. They include the command's size, so there is one entry per length of a sequence. */
   private readonly heads: Buffer[] = [];
 
   constructor(
