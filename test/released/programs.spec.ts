@@ -34,6 +34,7 @@ const programs = [
   ...['emit', 'search', 'outbox', 'nest', 'types'].map((name) => ({ release: '0.6.0', name })),
   ...['outbox', 'errors', 'versions', 'types'].map((name) => ({ release: '0.7.0', name })),
   ...['replies', 'dead-letters', 'context'].map((name) => ({ release: '1.0.0-rc.1', name })),
+  ...['on-arrival', 'operators'].map((name) => ({ release: '1.0.0', name })),
 ];
 
 describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
