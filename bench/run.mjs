@@ -3,15 +3,17 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
+import { headlineCases } from './harness/headlines.mjs';
 import { publish } from './harness/published.mjs';
 import { describeMachine, formatControlTable, formatProfile, formatTables, formatVerdicts } from './harness/report.mjs';
-import { defaultMinutes, defaultSeconds, runCase } from './harness/run-case.mjs';
+import { defaultMinutes, defaultSeconds, poolResults, runCase } from './harness/run-case.mjs';
 
 const usage = `Usage: npm run bench -- [NAME...] [options]
 
 Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". Without one, runs the default set.
 
   --list        print the names of the cases
+  --headlines   run only the cases that the README shows
   --except NAME leave out the cases whose name contains NAME
   --quick       a tenth of the events and one round: shows that the cases run, not how fast
   --rounds N    run exactly N rounds per case
@@ -19,8 +21,8 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --control DIR also run this built checkout, such as the last release, in the same rounds
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
-  --from FILE   run nothing, and take the results from the file of an earlier --json
-  --write       publish the results in docs/reference/benchmarks.md; other cases keep theirs`;
+  --from FILE   run nothing, and take the results from the file of an earlier --json; repeat it to pool runs
+  --write       publish the results in docs/reference/benchmarks.md and the README; other cases keep theirs`;
 
 try {
   await main();
@@ -35,14 +37,14 @@ async function main() {
   const { names, ...options } = parseOptions();
   if (options.help) return console.log(usage);
   const allCases = await loadCases();
-  const isIncluded = ({ name }) => options.except === undefined || !name.includes(options.except);
+  const isIncluded = ({ name }) =>
+    (options.except === undefined || !name.includes(options.except)) && (!options.headlines || headlineCases.has(name));
   const cases = selectCases(allCases, names, options.list).filter(isIncluded);
   if (options.list) return console.log(cases.map(describeCase).join('\n'));
 
   // The `exit` listeners stop the servers and workers.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130));
-  const { results } =
-    options.from === undefined ? await runCases(cases, options) : JSON.parse(readFileSync(options.from, 'utf8'));
+  const results = options.from === undefined ? await runCases(cases, options) : readResults(options.from);
   const tables = await formatTables(results);
   console.log(`\n${tables}\n${await formatControlTable(results)}${formatVerdicts(results).join('\n')}`);
   console.log(`\n${(performance.now() / 1_000).toFixed(0)} s in total`);
@@ -77,14 +79,18 @@ async function runCases(cases, options) {
     await run(benchCase, secondsPlanned);
   }
   await Promise.all(background);
-  return { results };
+  return results;
+}
+
+function readResults(files) {
+  return poolResults([...new Set(files)].flatMap((file) => JSON.parse(readFileSync(file, 'utf8')).results));
 }
 
 function parseOptions() {
-  const flags = ['list', 'quick', 'profile', 'write', 'help'].map((name) => [name, { type: 'boolean' }]);
-  const texts = ['except', 'rounds', 'minutes', 'control', 'json', 'from'].map((name) => [name, { type: 'string' }]);
+  const flags = ['list', 'headlines', 'quick', 'profile', 'write', 'help'].map((name) => [name, { type: 'boolean' }]);
+  const texts = ['except', 'rounds', 'minutes', 'control', 'json'].map((name) => [name, { type: 'string' }]);
   const { values, positionals } = parseArgs({
-    options: Object.fromEntries([...flags, ...texts]),
+    options: { ...Object.fromEntries([...flags, ...texts]), from: { type: 'string', multiple: true } },
     allowPositionals: true,
   });
   const rounds = values.rounds === undefined ? undefined : Number(values.rounds);

@@ -1,6 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
 import { cpus, loadavg, totalmem } from 'node:os';
-import { join } from 'node:path';
 
 import { format } from 'prettier';
 
@@ -40,10 +38,6 @@ const headings = {
   tools: 'Command-line tools',
 };
 
-const page = join(import.meta.dirname, '..', '..', 'docs', 'reference', 'benchmarks.md');
-const chartFile = 'benchmarks.svg';
-const generated = /(?<=<!-- results -->\n)[^]*(?=<!-- \/results -->)/;
-
 export function describeMachine() {
   const hardware = `${cpus()[0]?.model.trim()} (${cpus().length} cores, ${Math.round(totalmem() / 2 ** 30)} GiB)`;
   return { hardware, node: process.version, date: new Date().toISOString().slice(0, 10), load: loadavg()[0] };
@@ -70,13 +64,14 @@ function formatMachines(results) {
   return `Measured on ${list('hardware')}, Node ${list('node')}, ${list('date')}, load average up to ${load} at the start.`;
 }
 
-function formatRows({ title, rows, skipped }) {
+function formatRows({ title, rows, skipped, runs }) {
   if (skipped !== undefined) return `| ${title} (skipped: ${skipped}) | | | | | |`;
+  const label = runs === undefined ? title : `${title} (${rows[0].rounds} rounds of ${runs} runs)`;
   return rows.map((row, index) => {
     const { metric, value, baseline, baseValue } = row;
     const comparison =
       baseline === undefined ? ['', '', ''] : [baseline, formatNumber(baseValue), formatFigure(toFactor(metric, row))];
-    const cells = [index === 0 ? title : '', units[metric] ?? metric, formatNumber(value), ...comparison];
+    const cells = [index === 0 ? label : '', units[metric] ?? metric, formatNumber(value), ...comparison];
     return `| ${cells.join(' | ')} |`;
   });
 }
@@ -102,7 +97,7 @@ function toPrinted({ metric, baseline }, figures) {
   return baseline === undefined ? figures : toFactor(metric, figures);
 }
 
-function formatFigure({ figure, min, max }) {
+export function formatFigure({ figure, min, max }) {
   return formatNumber(figure) + (min === undefined ? '' : ` (${formatNumber(min)}–${formatNumber(max)})`);
 }
 
@@ -169,15 +164,4 @@ function findPackage({ name, file }) {
   const dependency = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];
   const folder = /\/dist\/(lib\/[^/]+)/.exec(file)?.[1];
   return dependency ?? folder ?? (file.includes('/bench/') ? 'benchmark' : 'Node');
-}
-
-export function updatePage(tables, chart) {
-  const text = readFileSync(page, 'utf8');
-  if (!generated.test(text)) throw new Error(`${page} has no <!-- results --> section`);
-  const image = `![Bar chart of the headline factors from the tables below](${chartFile})`;
-  writeFileSync(join(page, '..', chartFile), chart);
-  writeFileSync(
-    page,
-    text.replace(generated, () => `\n${image}\n\n${tables}\n`),
-  );
 }

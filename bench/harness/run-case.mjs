@@ -45,10 +45,30 @@ export async function runCase(benchCase, options) {
     errors: [...errors],
     // A quick run measures mostly the JIT, so its floors and aims are not judged.
     rows: rows.map((row) => summarize(options.quick ? { metric: row.metric, baseline: row.baseline } : row, samples)),
+    samples: Object.fromEntries(samples),
     profile: samples.get(own).at(-1)?.profile,
   };
   await env.close();
   return { ...result, seconds: (performance.now() - startedAt) / 1_000 };
+}
+
+/** Combines the results of separate runs into one per case, over the rounds of all runs that completed the case. */
+export function poolResults(results) {
+  return [...new Set(results.map(({ name }) => name))].map((name) => {
+    const all = results.filter((result) => result.name === name);
+    const runs = all.filter(({ errors, skipped }) => errors.length === 0 && skipped === undefined);
+    if (runs.length < 2) return runs[0] ?? all[0];
+    const last = runs.at(-1);
+    // Ratios pair the rounds by position, so a control that some runs lack is left out.
+    const contestants = Object.keys(last.samples).filter((key) => runs.every(({ samples }) => key in samples));
+    const samples = new Map(contestants.map((key) => [key, runs.flatMap((run) => run.samples[key])]));
+    return {
+      ...last,
+      runs: runs.length,
+      machine: { ...last.machine, load: Math.max(...runs.map(({ machine }) => machine.load)) },
+      rows: last.rows.map((row) => summarize({ ...row, control: undefined, change: undefined }, samples)),
+    };
+  });
 }
 
 async function runRounds(benchCase, env, options, { samples, errors }) {

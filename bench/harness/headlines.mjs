@@ -1,0 +1,32 @@
+import { formatFigure } from './report.mjs';
+
+/** The README's table: the work, the alternative, and the case and baseline whose throughput it shows. */
+const headlines = [
+  ['publishing small events to JetStream', 'the official client', 'jetstream/publish/128b-libraries', 'raw client'],
+  ['handling small events from JetStream', 'the official client', 'jetstream/deliver/128b', 'raw client'],
+  ['publishing small events to STAN', 'the official client', 'stan/publish/128b', 'raw client'],
+  ['handling small events from STAN', 'the official client', 'stan/deliver/128b', 'raw client'],
+  ['a whole service', 'graphile-worker', 'job-queues/loopback/per-job', 'graphile-worker'],
+  ['a whole service', 'pg-boss', 'job-queues/loopback/per-job', 'pg-boss'],
+  [
+    'a whole service',
+    'hand-written code, without retries or ordering',
+    'jetstream/service/loopback/pg-default',
+    'hand-written service',
+  ],
+  ['a whole service, in batches of 100', 'graphile-worker', 'job-queues/loopback/self-batched', 'graphile-worker'],
+];
+
+export const headlineCases = new Set(headlines.map(([, , name]) => name));
+
+/** Separate runs differ by more than the rounds of one run. */
+export const minHeadlineRuns = 3;
+
+export function formatHeadlines(results) {
+  const lines = headlines.map(([work, alternative, name, baseline]) => {
+    const { rows } = results.find((result) => result.name === name);
+    const row = rows.find((candidate) => candidate.metric === 'perSecond' && candidate.baseline === baseline);
+    return `| ${work} | ${alternative} | ${formatFigure(row)} |`;
+  });
+  return ['| Work | Compared with | Throughput (range) |', '|-|-|-|', ...lines].join('\n');
+}
