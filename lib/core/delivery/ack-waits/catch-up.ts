@@ -1,4 +1,5 @@
 import type { DriverMessage } from '../../driver/driver.js';
+import { redeliveryDelayMs } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
 /**
@@ -11,6 +12,7 @@ import type { TrackedEvent } from '../tracked-event.js';
  */
 export class CatchUp {
   private readonly awaited = new WeakSet<TrackedEvent>();
+  private readonly renewedByMs = new WeakMap<TrackedEvent, number>();
   private returnedAtMs = -Infinity;
   private peerSeenAtMs = -Infinity;
   private lastSequence: number | undefined;
@@ -30,6 +32,15 @@ export class CatchUp {
       this.lastSequence = message.sequence;
     } else if (known?.message.redeliveryCount !== message.redeliveryCount - 1) this.peerSeenAtMs = nowMs;
     else if (wasAwaited) this.returnedAtMs = nowMs;
+  }
+
+  recordEarlyStart(event: TrackedEvent): void {
+    this.renewedByMs.set(event, event.ackDeadlineMs + redeliveryDelayMs);
+  }
+
+  /** Whether the event has started ahead of its redelivery, which will give the run a new ack wait. */
+  expectsRenewal(event: TrackedEvent, nowMs: number): boolean {
+    return nowMs < (this.renewedByMs.get(event) ?? -Infinity);
   }
 
   recordAck({ state }: TrackedEvent): void {
