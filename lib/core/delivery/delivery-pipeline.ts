@@ -160,13 +160,13 @@ export class DeliveryPipeline {
     this.extendable?.startExtending(event);
   }
 
-  /** Runs a skipped redelivery whose claim was released. */
+  /** Runs a redelivery that was skipped for another member's claim, once that claim is released. */
   private admitUnclaimed(message: DriverMessage, arrivedAtMs: number): void {
     if (!this.scheduler.isOpen() || this.duplicates.isHandled(message)) return;
     this.duplicates.arrived(message, false);
     const known = this.table.find(message);
     if (known?.isHere === true) known.renew(message, arrivedAtMs);
-    // The delay sends it through the queue, which checks the rest of its ack wait and claims it.
+    // A delay of 1 ms forces the event through the queue, which checks its remaining ack wait and claims it.
     else this.scheduler.enter(this.table.admit(message, delivered, arrivedAtMs), 1);
   }
 
@@ -258,7 +258,7 @@ export class DeliveryPipeline {
     return isRecorded && clock.realTime === undefined && this.scheduler.prefetch.isStocked();
   }
 
-  /** Only the order of a lane justifies a surplus that cannot be shared. */
+  /** Whether the driver may fetch beyond `demand()` to sort events: if a lane needs the order, or they can be shared. */
   get acceptsSurplus(): boolean {
     return this.setup.options.lane !== undefined || this.extendable?.mayShareSurplus === true;
   }
@@ -279,7 +279,7 @@ export class DeliveryPipeline {
     this.extendable?.onReleasedByPeer(events);
   }
 
-  /** Records whether the queue group has a member of a release that ignores claims. */
+  /** Records whether a member of the queue group runs an older release, which ignores claims. */
   setClaimsIgnored(areIgnored: boolean): void {
     this.fixed?.setClaimsIgnored(areIgnored);
   }
@@ -291,7 +291,7 @@ export class DeliveryPipeline {
     this.scheduler.connection?.onReconnect();
   }
 
-  /** Another member has the running events too, so they must not be retried here. Nor may a waiting one be acked on start. */
+  /** Ends the ack waits of events that another member now has, so that they are not retried or acked on start here. */
   replacedByPeer(): void {
     const nowMs = this.setup.clock.nowMs();
     for (const { event } of this.runner.running.keys()) event.endAckWait(nowMs);

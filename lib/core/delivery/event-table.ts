@@ -6,7 +6,7 @@ import type { Source } from './sources.js';
 import { TrackedEvent } from './tracked-event.js';
 import type { EventOwner, Failure } from './tracked-event.js';
 
-/** The events of a handler that are here, or have left without an ack. Of the latter it forgets the oldest first. */
+/** A handler's events that are here or have left without an ack. When full, it forgets the oldest that have left. */
 export class EventTable {
   private readonly fromServer = new SequenceMap<TrackedEvent>();
   /** A parked or replayed event has the sequence of its original, which may be here too. */
@@ -118,7 +118,7 @@ export class EventTable {
     return [...this.unsettled].filter((event) => isFailed(event, nowMs));
   }
 
-  /** Whether at least `count` of those count against `maxInFlight`. */
+  /** Whether at least `count` failed events take up room in `maxInFlight`. */
   hasFailedInFlight(count: number): boolean {
     if (this.unsettled.size < count) return false;
     const nowMs = this.clock.nowMs();
@@ -143,6 +143,6 @@ export type FailedEvent = TrackedEvent & { readonly failure: Failure };
 
 function isFailed(event: TrackedEvent, nowMs: number): event is FailedEvent {
   if (event.failure === undefined || event.unackedSinceMs !== undefined) return false;
-  // The failures of a long job are so far apart that its stall would otherwise end during each run, and raise no alert.
+  // A job that keeps timing out counts as failed while it runs. Otherwise each run would end its stall before an alert.
   return event.isExpected(nowMs) || (event.isHere && event.keepsTimingOut && event.failure.deferMs === undefined);
 }

@@ -54,7 +54,7 @@ export class FailureHandler {
 
   /** Call it before the ack. A `RetryLaterException` does not count as an earlier failure. */
   succeeded({ failure, unackedRuns }: TrackedEvent): void {
-    // An event whose ack is forgotten runs again and again, which is no progress.
+    // If the handler never acks, the event runs repeatedly. Only its first run counts as handled.
     if (unackedRuns === 0) this.counts.handled += 1;
     this.outages?.succeeded(failure === undefined || failure.deferMs !== undefined ? 0 : failure.deliveries);
   }
@@ -149,7 +149,7 @@ export class FailureHandler {
     this.report(run, error, shown, toAfterFailure(decision, event), step);
   }
 
-  /** See `StanContext.isLastAttempt()`. The result binds the decision that follows a failure of this run. */
+  /** See `StanContext.isLastAttempt()`. If this run then fails, the failure policy honours the result. */
   isLastAttempt(event: TrackedEvent, failureContext: FailureContext): boolean | undefined {
     const isReplay = isReplayed(event);
     // The outage rule depends on the error and on other events, so it cannot be predicted.
@@ -259,7 +259,7 @@ export class FailureHandler {
     return 1 + Math.max(event.failure?.deliveries ?? 0, this.ackWaitPolicy.countEarlierFailures(event));
   }
 
-  /** Under the outage rule, and for a replay, `maxDeliveries` does not say when the deliveries end. */
+  /** Undefined with `sparesOutages` and for a replay, where `maxDeliveries` does not determine the last delivery. */
   private describeLimit(event: TrackedEvent): DeliveryStep | undefined {
     const { maxDeliveries } = this.setup.options;
     const isFixed = maxDeliveries !== undefined && this.outages === undefined && !isReplayed(event);

@@ -30,7 +30,7 @@ export class FailurePolicy {
     const isUsedUp = maxDeliveries !== undefined && deliveries >= maxDeliveries && failed.isAtFault !== false;
     const endsReplay = failed.isReplayed === true && (backoffMs !== undefined || deferMs === undefined);
     const isCounted = failure.kind !== 'deferred' || failure.isUncounted !== true;
-    // A handler that was promised another run has not compensated, so it gets one more delivery.
+    // If `isLastAttempt()` returned false, the handler expects another run, so it gets one more delivery.
     if (isCounted && (isUsedUp || endsReplay))
       return failed.announcedAsLast === false ? leave(deferMs) : this.stopTrying();
     if (backoffMs !== undefined && !endsReplay) return leave(deferMs ?? backoffMs[deliveries - 1] ?? 0);
@@ -47,7 +47,7 @@ export class FailurePolicy {
   isLastAttempt(run: Omit<FailedDelivery, keyof Thrown>): boolean {
     const { retry, maxDeliveries = Infinity } = this.options;
     const limit = run.isReplayed === true ? 1 : maxDeliveries;
-    // Past the limit no retry is promised, or a handler that is always too slow for its retry would never end.
+    // Promise no retry past the limit. A handler that is always too slow for its retry would be redelivered forever.
     if (run.deliveries > limit) return true;
     if (retry !== undefined && run.mayRetryHere && run.attempts < retry.attempts) {
       // Without jitter the delay is the longest possible one, so the promised retry normally takes place.

@@ -13,8 +13,8 @@ export class Prefetch {
   ) {}
 
   /**
-   * How many more events the handler can start soon: one for each free slot, and as many as it has just finished. Each retry that
-   * queues adds one, or a few events that fail slowly would keep all others out.
+   * How many more events the handler can start soon: one per free slot, plus one per recently finished run. Each queued
+   * retry adds one more, so that a few slowly failing events cannot keep new events out.
    */
   demand(): number {
     if (this.isStocked()) return 0;
@@ -25,8 +25,8 @@ export class Prefetch {
   }
 
   /**
-   * Whether more than two thirds of the events that it fetches in advance still wait, and no retry does. Meanwhile it asks for
-   * no more, since refilling after each event would take a pull request per event.
+   * Whether the queue is more than two thirds full and holds no retry. Nothing is fetched meanwhile, since refilling after
+   * each event would take a pull request per event.
    */
   isStocked(): boolean {
     const { scheduler } = this;
@@ -37,7 +37,7 @@ export class Prefetch {
 
   /** Call it when a run has ended. */
   recordRun(event: TrackedEvent): void {
-    // After a long run, an event that is fetched in advance would wait as long, although another instance may be idle.
+    // Long runs do not count: a prefetched event would wait behind them while another instance may be idle.
     if (this.setup.clock.nowMs() - event.arrivedAtMs < soonMs * 2) this.finished.current += 1;
   }
 

@@ -4,7 +4,7 @@ import type { EventClaims } from '../instances/event-claims.js';
 /**
  * Where an event comes from, and so who keeps it until it is settled.
  * - `delivered`: the server, which redelivers it after the ack wait.
- * - `ackedOnArrival`: nobody, so it runs even during a pause or a shutdown. An event that is acked on start moves here then.
+ * - `ackedOnArrival`: nobody, so it runs even during a pause or a shutdown. An ack on start also sets this source.
  * - `parked`: the event store, which also schedules its retries.
  * - `replayed`: the server, as a dead letter on the replay subject.
  */

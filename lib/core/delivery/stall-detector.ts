@@ -13,13 +13,13 @@ import { redeliveryTimeoutMs } from './tracked-event.js';
 import type { TrackedEvent } from './tracked-event.js';
 
 /**
- * Applies the definition of a stall (`stalledForMs()`) to one handler. A run waits for its handler to return, and the
- * events of a lane for the first of them. Any other failed event is no stall while the handler acks others, nor is an
- * unacked one before its third run.
+ * Applies the definition of a stall (`stalledForMs()`) to one handler. A hanging run or a blocked lane can be a stall even
+ * while the handler acks other events. Any other failed event counts only if no event is acked meanwhile. The same holds
+ * for an unacked event until its third run.
  */
 export class StallDetector {
   private progressAtMs = -Infinity;
-  /** The current period in which some event was always awaiting redelivery after a failure, and none was acked. */
+  /** The current period without an ack, during which at least one failed event has always awaited redelivery. */
   private failingPeriod: { readonly sinceMs: number; readonly untilMs: number } | undefined;
 
   constructor(
@@ -32,7 +32,7 @@ export class StallDetector {
   /** Call it after each ack, and at the end of a pause. */
   recordProgress(): void {
     this.failingPeriod = undefined;
-    // Hot path: without such events nothing waits, so the time is not needed.
+    // Hot path: the time matters only while some event has left without an ack.
     if (this.table.hasUnsettled) this.progressAtMs = this.setup.clock.nowMs();
   }
 
@@ -93,7 +93,7 @@ export class StallDetector {
     return [...hanging.map(describeHanging), ...failed.map(describeFailed)];
   }
 
-  /** Counts the failing events, except those that are due and not here, since another instance may count them by now. */
+  /** Counts the failing events. Omits an event whose redelivery is due, since another instance may count it by now. */
   countFailing(): number {
     const nowMs = this.setup.clock.nowMs();
     const isOwn = ({ isHere, ackDeadlineMs, failure: { atMs, deferMs } }: FailedEvent): boolean =>
@@ -122,7 +122,7 @@ export class StallDetector {
       .sort((one, other) => one - other);
   }
 
-  /** Longest first. An operator can still give up a long run that is no stall. */
+  /** Longest first. Omits the runs that may take any length of time, although an operator can still abort them. */
   private findStalledRuns(): HangingRun[] {
     const { allowsLongRuns = false, options } = this.setup;
     const isUnlimited = allowsLongRuns && options.timeoutMs === undefined;
@@ -139,7 +139,7 @@ export class StallDetector {
   }
 
   /**
-   * How long a run has taken, if it hangs: it has taken three ack waits, and with `timeoutMs` is one ack wait overdue.
+   * How long a hanging run has taken. A run hangs after three ack waits, but no sooner than one ack wait past `timeoutMs`.
    * @param sinceMs - its start in real time
    */
   private getHangingMs(run: Run | undefined, sinceMs: number): number | undefined {
@@ -228,7 +228,7 @@ export class StallDetector {
     return this.toStall(kind, event.message, forMs, { cause, lastError: event.failure.lastError, remedy, command });
   }
 
-  /** `details.cause` continues the name of the event. */
+  /** `details.cause` is appended to "event N". */
   private toStall(
     kind: HandlerStall['kind'],
     { subject, sequence }: StoredEvent,
@@ -248,7 +248,7 @@ export class StallDetector {
 
 export interface HandlerStall extends Stall {
   readonly kind: 'hanging' | 'failing' | 'deferred' | 'lane' | 'throttled' | 'unacked';
-  /** The event that it names. */
+  /** The event that the report names. */
   readonly sequence: number;
 }
 

@@ -28,7 +28,7 @@ export class TrackedEvent implements PendingMessage {
   failure: Failure | undefined = undefined;
   /** Its retry record, as last read or written here. */
   storedRetry: StoredRetry | undefined = undefined;
-  /** Its key by the option `perKey`. */
+  /** Its key, with the option `perKey`. */
   key: string | undefined = undefined;
   /** How many of its runs here have returned without an ack since its last failure. */
   unackedRuns = 0;
@@ -84,8 +84,8 @@ export class TrackedEvent implements PendingMessage {
   }
 
   /**
-   * The runs that count against `retry.attempts`. A delivery that ends before its last retry is not a failed one, so the
-   * next continues its count; otherwise an event whose retries never fit into an ack wait would never be given up.
+   * The runs that count against `retry.attempts`. If a delivery ends before its last retry, the next delivery continues
+   * the count. Otherwise an event whose retries never fit into one ack wait would never be given up.
    */
   get attempts(): number {
     return this.tries + this.carriedTries;
@@ -230,7 +230,7 @@ export class TrackedEvent implements PendingMessage {
     else this.state = this.unackedSinceMs === undefined ? 'awaitingRedelivery' : 'awaitingAck';
   }
 
-  /** Thousands of events may be away for days, and a message keeps its whole network buffer in memory. */
+  /** Thousands of events may await redelivery for days, and each message keeps its whole network buffer in memory. */
   dropPayload(): void {
     if (this.isHere || this.settled) return;
     const { subject, sequence, timestampNs, redelivered, redeliveryCount, isResumed, pullRedelivery } = this.message;

@@ -12,7 +12,7 @@ export class AckFlush {
 
   constructor(private readonly startRun: (event: TrackedEvent) => void) {}
 
-  /** Runs an acked event. One that has just arrived does not wait, since a socket write for each would slow fast handlers. */
+  /** Runs an acked event. A fresh arrival runs at once, since a socket write per event would slow fast handlers. */
   run(event: TrackedEvent, waitedMs: number): void {
     const isFresh = waitedMs <= freshMs && this.unflushed.length === 0;
     if (isFresh) this.startRun(event);
@@ -22,7 +22,7 @@ export class AckFlush {
   private runFlushed(): void {
     const flushed = [...this.unflushed];
     for (const event of flushed) this.startRun(event);
-    // Removed last, so that an event that a synchronous handler makes room for does not overtake the others.
+    // A synchronous handler can start another event, which must still find these here and queue behind them.
     this.unflushed.splice(0, flushed.length);
     if (this.unflushed.length > 0) setImmediate(() => this.runFlushed());
   }

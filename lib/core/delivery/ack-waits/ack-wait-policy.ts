@@ -3,7 +3,7 @@
  *
  * 1. A running event stays in this instance. If the broker can extend an ack wait, a run starts with a full one, and a
  *    long-running handler gets in-progress acks. Otherwise an event starts only if enough of its ack wait is left, and a
- *    run with `timeoutMs` that may outlast it is announced to the other instances.
+ *    run with `timeoutMs` that may outlast it claims the event, so that other instances skip it.
  * 2. A waiting event may move to another instance, unless that instance would have to wait too, as for a rate limit.
  * 3. A delivery that ran no handler does not count as a failure. Other instances still count it, unless a retry record,
  *    the event store or a handover corrects their count.
@@ -34,13 +34,13 @@ export abstract class AckWaitPolicy {
     if (acksOnStart(this.setup.options)) {
       // No other instance can have it, and its redelivery is skipped as handled.
       if (!this.isShared) return true;
-      // An ack takes no time on the clock of a test harness, which would not reach the redelivery by itself.
+      // A test harness needs no margin: its acks take no time, and its clock would not advance to the redelivery.
       if (this.setup.clock.realTime !== undefined) return event.ackWaitLeftMs(nowMs) > 0;
     }
     return event.ackWaitLeftMs(nowMs) > this.getRequiredMs(event, nowMs) && !this.isRetired(event);
   }
 
-  /** See `DeliveryPipelineSetup.isRetired`. */
+  /** Whether the event came through an extra subscription that is closing, so that the server will redeliver it. */
   isRetired({ message }: TrackedEvent): boolean {
     return this.setup.isRetired?.(message) === true;
   }
@@ -58,7 +58,7 @@ export abstract class AckWaitPolicy {
   /** Call it when later events have to wait for the redelivery of an expired event. */
   onAwaited?(event: TrackedEvent): void;
 
-  /** When the event's redelivery is due if a fault of this instance has delayed it. */
+  /** When the event's redelivery is due. Undefined unless a disconnect or a blocked process has delayed it. */
   getDelayedRedeliveryMs?(event: TrackedEvent, nowMs: number): number | undefined;
 
   /** The event's earlier failed deliveries, as far as the server knows. See "Failure counts" in CONTRIBUTING.md. */

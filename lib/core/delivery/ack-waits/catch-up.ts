@@ -8,7 +8,7 @@ import type { TrackedEvent } from '../tracked-event.js';
  *
  * The server prefers the member with the fewest unacked events [STAN-ACK-1]. So if the awaited event returns to this
  * instance, the events that have waited behind it are unlikely to move either, and may start with a smaller reserve.
- * That relies on this instance skipping their redeliveries, which it does not do between a handler's return and its ack.
+ * A handler that acks after it has returned does not catch up, since a redelivery before its ack would run the event again.
  */
 export class CatchUp {
   private readonly awaited = new WeakSet<TrackedEvent>();
@@ -23,7 +23,7 @@ export class CatchUp {
     this.awaited.add(event);
   }
 
-  /** Call it before the known event takes the message. */
+  /** Call it while `known` still has its previous message. */
   recordArrival(message: DriverMessage, known: TrackedEvent | undefined, nowMs: number): void {
     const wasAwaited = known !== undefined && this.awaited.delete(known);
     // A gap in the sequences or in an event's redelivery count is a delivery to another member.

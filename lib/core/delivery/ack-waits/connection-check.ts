@@ -33,7 +33,7 @@ export class ConnectionCheck {
     return false;
   }
 
-  /** The deliveries of a new connection were not held up in the old one. */
+  /** Restarts the silence, since the old connection cannot have delayed the deliveries of the new one. */
   onReconnect(): void {
     if (this.silentSinceMs !== undefined) this.silentSinceMs = this.setup.clock.nowMs();
   }
@@ -43,7 +43,7 @@ export class ConnectionCheck {
     return nowMs - (this.silentSinceMs ?? Infinity) >= pingIntervalMs * 2;
   }
 
-  /** An event that has arrived during a silence may have been sent at its start. */
+  /** Shortens the ack waits of the events here, since the server may have sent them when the silence began. */
   private endSilence(): void {
     const sinceMs = this.isSilent(this.repliedAtMs) ? this.silentSinceMs : undefined;
     this.silentSinceMs = undefined;

@@ -18,12 +18,12 @@ import type { TrackedEvent } from '../tracked-event.js';
  * - With `perKey` it is nakked, since it would otherwise block the queue of its key.
  * - A long job without retry records would use up `maxDeliveries` that way. So it is extended until another instance has
  *   a free slot, and then released, together with the count of its deliveries that ran no handler.
- * - Events that were fetched only to be sorted are released in the same way, as soon as another instance waits for work.
+ * - A surplus (events fetched only to be sorted) is released in the same way, as soon as another instance waits for work.
  */
 export class ExtendableAckWait extends AckWaitPolicy {
   /**
-   * A redelivery during a run would start a job twice, skip a step of `backoffMs`, or break the order of `singleActive`. Events
-   * that are acked on start are extended only while they wait, which keeps their order.
+   * Whether running events get in-progress acks. A redelivery would start a job twice, skip a step of `backoffMs`, or
+   * break the order of `singleActive`. With `acksOnStart()`, only waiting events get them, to keep their order.
    */
   private readonly keepsRuns: boolean;
   private readonly extensions: PeriodicTask;
@@ -49,7 +49,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     this.surplusChecks = new PeriodicTask({ clock, intervalMs: surplusCheckMs, run: () => this.releaseSurplus() });
   }
 
-  /** The queue of a key may outlast the ack wait, like a rate limit. */
+  /** An event can wait longer than its ack wait in the queue of its key, or for a rate limit. */
   isExtending(): boolean {
     return this.keepsRuns || this.setup.options.perKey !== undefined || this.getBacklog().limits.mayOutlastAckWait;
   }
@@ -130,7 +130,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     void this.extensions.runNow();
   }
 
-  /** It takes most of an ack wait to notice that a connection is silent, so the next round would be too late. */
+  /** Extends at once, since detecting the silent connection may have used up most of an ack wait. */
   onReconnect(): void {
     if (acksOnStart(this.setup.options))
       for (const event of this.table.listHere())
@@ -138,7 +138,10 @@ export class ExtendableAckWait extends AckWaitPolicy {
     void this.extensions.runNow();
   }
 
-  /** After a restart a release counts as a delivery. If deliveries are limited, an event's first failure could be its last. */
+  /**
+   * A restarted instance counts earlier releases as failed deliveries. So a surplus is not shared if that could use up
+   * `maxDeliveries`.
+   */
   get mayShareSurplus(): boolean {
     const { maxDeliveries = Infinity, sparesOutages } = this.setup.options;
     return maxDeliveries === Infinity || sparesOutages === true || this.setup.retryRecords !== undefined;
@@ -214,7 +217,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
   private async releaseSurplus(): Promise<void> {
     if (!this.table.listHere().some(({ state }) => state === 'queued')) this.surplusChecks.stop();
     if (this.waitsForLongLimit() || this.listOverdue(surplusCheckMs / 2).length === 0) return;
-    // The newest events go too, or they would overtake the rest of their lane.
+    // Release the newest events too, or they would overtake the rest of their lane.
     if ((await this.setup.hasWaitingMember?.()) === true) this.handOver(this.listOverdue(-Infinity));
   }
 
@@ -232,7 +235,7 @@ export class ExtendableAckWait extends AckWaitPolicy {
     this.sendBack(events);
   }
 
-  /** Once the ack wait of an event is over, a nak could take it from another instance. */
+  /** Omits events whose ack wait is over, since a nak could take them from another instance. */
   private listOverdue(maxWaitMs = this.setup.options.ackWaitMs / 2): TrackedEvent[] {
     const nowMs = this.setup.clock.nowMs();
     const isOverdue = (event: TrackedEvent): boolean =>

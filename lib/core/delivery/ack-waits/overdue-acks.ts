@@ -26,7 +26,7 @@ export class OverdueAcks {
     return true;
   }
 
-  /** Call it before a drain, in which an event that was acked early must not overtake the unacked ones. */
+  /** Call it before a drain, which runs only acked events. An event acked early would overtake its predecessors. */
   ackPredecessors(mayAck: (event: TrackedEvent) => boolean): void {
     const last = [...this.ackedEarly].sort(byTime).at(-1);
     if (last === undefined) return;

@@ -50,7 +50,10 @@ export class RedeliveryTiming {
     return { unreadMs, isOverdue: known !== undefined && this.recordRedelivery(known, message, nowMs - unreadMs) };
   }
 
-  /** The server has sent a message no earlier than the block began, the event was stored, or its previous ack wait ended. */
+  /**
+   * How long a message may have waited in the socket of a blocked process. The wait began at the latest of three times:
+   * the start of the block, the event's timestamp, and the end of its previous ack wait.
+   */
   private getUnreadMs({ timestampNs }: DriverMessage, known: TrackedEvent | undefined, nowMs: number): number {
     const blockedMs = this.getBlockedMs(nowMs);
     if (blockedMs === 0) return 0;

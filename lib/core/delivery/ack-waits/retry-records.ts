@@ -9,7 +9,7 @@ import type { TrackedEvent } from '../tracked-event.js';
  * deliveries. If a record cannot be read or written, the event runs and waits anyway. No method rejects.
  */
 export class RetryRecords {
-  /** The events that may have failed in a release without records. The server's count applies until they have one. */
+  /** Events that may predate retry records. The server's count applies to each until it has a record. */
   private readonly unrecorded = new WeakSet<TrackedEvent>();
   private warnedAtMs = -Infinity;
 

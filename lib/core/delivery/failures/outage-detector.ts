@@ -4,7 +4,7 @@ import { findBacklogId, isOutageError } from './outage-errors.js';
 /**
  * Distinguishes a poison event from an outage of something that its handler depends on.
  *
- * An event past `maxDeliveries` is given up after three failures that are attributed to the event itself. These are not:
+ * An event past `maxDeliveries` is given up after three failures of its own. The following do not count as its own:
  * - a deferral by the handler;
  * - a failure that looks like an outage, if no other event has succeeded since the event last failed. It looks like one
  *   if `isOutageError()` is true, or if three different events have failed since the last success.
@@ -115,7 +115,7 @@ export interface FailureTally {
 /** More than one, since a dependency may come back for only a moment. */
 const poisonOwnFailures = 3;
 
-/** This many different events failing since the last success indicate an outage, unless a burst of publishes is the cause. */
+/** An outage is assumed once this many events have failed without a success, unless a burst of publishes caused it. */
 const outageEvents = 3;
 
 const manyFailures = 10;

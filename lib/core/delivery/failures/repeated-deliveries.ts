@@ -38,7 +38,7 @@ export class RepeatedDeliveries {
       this.firstAckedAtMs = Math.min(this.firstAckedAtMs, this.setup.clock.nowMs());
   }
 
-  /** Limited to one window of events, as each restart begins the count anew. */
+  /** Reports at most `maxInFlight` events, since a crash loop repeats the reports after each restart. */
   private report(event: TrackedEvent): void {
     const count = this.countUnexplained(event);
     if (count < minRedeliveries || this.reportedCount >= this.setup.options.maxInFlight) return;

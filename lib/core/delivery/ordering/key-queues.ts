@@ -61,7 +61,7 @@ export class KeyQueues {
     this.advance(queue);
   }
 
-  /** Starts no other event of a running event's key for this long. */
+  /** Starts no other event with the same key for this long. */
   throttle(event: TrackedEvent, delayMs: number): void {
     const queue = this.entries.get(event)?.queue;
     if (queue === undefined) return;
@@ -82,7 +82,7 @@ export class KeyQueues {
     for (const queue of selected) this.advance(queue);
   }
 
-  /** The events that wait behind the runs or the offered event of their key, rather than for its rate or throttle. */
+  /** The events that wait for a slot of their key or of the handler, rather than for a rate limit or a throttle. */
   listWaitingForSlot(): TrackedEvent[] {
     const waitsForSlot = ({ offered, running, concurrency, throttle }: KeyQueue): boolean =>
       throttle.leftMs === 0 && (offered !== undefined || running.size >= concurrency);
@@ -155,7 +155,7 @@ export class KeyQueues {
     }
     if (queue.offered !== undefined || running.size >= queue.concurrency) return;
     const nowMs = this.setup.clock.nowMs();
-    // The scheduler drops an event whose ack wait has expired, as in an outage, so it skips the rate limit.
+    // An expired event skips the rate limit, since the scheduler will drop it without a run.
     const isExpired = next.ackWaitLeftMs(nowMs) <= 0;
     if (!throttle.tryTake(queue) || (!isExpired && rate?.tryTake(queue) === false)) return;
     queue.offered = waiting.shift();

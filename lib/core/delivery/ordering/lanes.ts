@@ -219,7 +219,7 @@ export class Lanes {
     this.setup.begin(event, Math.max(0, notBeforeMs - this.setup.clock.nowMs()));
   }
 
-  /** With `singleActive` no other member has the event, and an election can delay its redelivery for any length of time. */
+  /** With `singleActive`, keeps waiting while the server has the event, since an election can delay its redelivery. */
   private giveUpAfter(entry: LaneEntry, timeoutMs: number, giveUp: () => void): void {
     const { clock, ackWaitMs, redeliveryWait } = this.setup;
     const { event } = entry;

@@ -152,10 +152,7 @@ export class ResumePosition {
     };
   }
 
-  /**
-   * Nothing has arrived yet: use the start that the option asked for when the subscription began, corrected by the time
-   * since.
-   */
+  /** The start position if nothing has arrived yet: `startAt`, adjusted for the time since the subscription began. */
   private startOver(): StartAt {
     const elapsedMs = Math.ceil(this.nowMs() - this.subscribedAtMs);
     if (this.startAt === 'new') return { agoMs: elapsedMs };
@@ -192,7 +189,7 @@ interface ResumePositionSetup {
   readonly handled: HandledMemory;
 }
 
-/** The base for a start by sequence; with a start by time it is known only with the first message. */
+/** The last sequence before the start. Undefined if only the first message reveals it, as with a start by time. */
 function getBaseSequence(startAt: StartAt): number | undefined {
   if (startAt === 'first') return 0;
   if (typeof startAt === 'object' && 'sequence' in startAt) return startAt.sequence - 1;
