@@ -3,7 +3,8 @@ import { describe, expect, it, vi } from 'vitest';
 
 import { UnfinishedHandlerError } from '../../../../lib/core/errors/delivery.js';
 import { settled } from '../../../support/fake-clock.js';
-import { PipelineHarness } from '../../../support/pipeline-harness.js';
+import { makeMessage, PipelineHarness } from '../../../support/pipeline-harness.js';
+import { latch } from '../../../support/wait.js';
 
 const ackWaitMs = 10_000;
 
@@ -61,13 +62,82 @@ it('a run whose transaction was rolled back keeps its slot until its handler has
   expect([harness.pipeline.runningCount(), harness.eventsOf('handlerError').length]).toEqual([0, 1]);
 });
 
+it('a payload with a field named headers does not set the headers of its run', async () => {
+  const harness = new PipelineHarness();
+  await harness.arrive(1, { data: '{"headers":{}}' });
+  expect(harness.lastRun().delivery.headers).toBeUndefined();
+});
+
+it('the duration of a run includes its decoding', async () => {
+  const [harness, decoded] = [new PipelineHarness(), latch()];
+  harness.decode = () => decoded.promise;
+  await harness.arrive(1);
+  await harness.clock.advance(20_000);
+  decoded.open();
+  await settled();
+  expect(harness.pipeline.listLongRuns(1)).toMatchObject([{ forMs: 20_000 }]);
+});
+
+it.each([
+  ['added', false],
+  ['removed', true],
+])('a success is not emitted if the listener was %s during the run', async (_title, hasListeners) => {
+  const harness = Object.assign(new PipelineHarness(), { hasListeners });
+  await harness.arrive(1);
+  harness.hasListeners = !hasListeners;
+  await harness.lastRun().succeed();
+  expect(harness.events).toEqual([]);
+});
+
+it.each([
+  [999, false],
+  [1_000, true],
+])('two failures after %i of 1000 ms count as repeated timeouts: %s', async (ms, keepsTimingOut) => {
+  const harness = new PipelineHarness({ timeoutMs: 1_000 });
+  for (const redeliveryCount of [0, 1]) {
+    await harness.arrive(1, { redeliveryCount });
+    harness.lastRun().delivery.handlerCalled();
+    await harness.clock.advance(ms);
+    await harness.lastRun().fail(new Error('no'));
+  }
+  expect(harness.lastRun().delivery.event.keepsTimingOut).toBe(keepsTimingOut);
+});
+
+describe('a parked event', () => {
+  async function startParked(options = {}) {
+    const harness = new PipelineHarness({ ackWaitMs: 3_000, ...options });
+    const postpone = vi.fn(async () => undefined);
+    harness.pipeline.acceptFrom(makeMessage(1), { kind: 'parked', postpone });
+    await settled();
+    return { harness, postpone, ...harness.lastRun() };
+  }
+
+  it('is not retried in the process', async () => {
+    const { harness, fail } = await startParked({ retry: { delayMs: 1 } });
+    await fail(new Error('no'));
+    expect(harness.eventsOf('handlerError')).toMatchObject([{ next: 'parked' }]);
+  });
+
+  it('is postponed repeatedly while its handler outlives the rollback, until a shutdown', async () => {
+    const { harness, postpone, delivery, fail } = await startParked();
+    const error = new UnfinishedHandlerError('ticket:created', 1, 3_000);
+    delivery.handlerCalled();
+    await fail(error);
+    await harness.clock.advance(1_000);
+    expect(postpone).toHaveBeenCalledTimes(2);
+    harness.pipeline.abortRuns(error);
+    await harness.clock.advance(3_000);
+    expect(postpone).toHaveBeenCalledTimes(2);
+  });
+});
+
 describe('after a request of an operator', () => {
-  function createHarness() {
+  function createHarness(options: object = { deadLetter: { subject: 'dead' } }) {
     const requested = new Set<number>();
     const find = (_service: string, { sequence }: { sequence: number }) =>
       requested.has(sequence) ? { by: 'ada' } : undefined;
     const setup: object = { deadLetterRequests: { find } };
-    const harness = new PipelineHarness({ ackWaitMs, deadLetter: { subject: 'dead' } }, undefined, setup);
+    const harness = new PipelineHarness({ ackWaitMs, ...options }, undefined, setup);
     const request = (sequence: number) => {
       requested.add(sequence);
       harness.pipeline.abortRequestedRuns();
@@ -96,6 +166,59 @@ describe('after a request of an operator', () => {
     expect(harness.deadLetters).toHaveLength(deadLetterCount);
   });
 
+  it('the event still runs if its handler has no deadLetter', async () => {
+    const harness = createHarness({});
+    harness.request(1);
+    await harness.arrive(1);
+    expect(harness.runs).toHaveLength(1);
+  });
+
+  it('a run that has already acked is not aborted', async () => {
+    const harness = createHarness();
+    await harness.arrive(1);
+    harness.lastRun().delivery.ack();
+    harness.request(1);
+    expect(harness.lastRun().delivery.signal.aborted).toBe(false);
+  });
+
+  it('a run that acks after the abort is not given up', async () => {
+    const harness = createHarness();
+    await harness.arrive(1);
+    harness.request(1);
+    harness.lastRun().delivery.ack();
+    await harness.clock.advance(ackWaitMs * 3);
+    expect(harness.pipeline.abandonRequestedRuns()).toEqual([]);
+  });
+
+  it('a run that acks after the abort and then fails leaves no dead letter', async () => {
+    const harness = createHarness();
+    await harness.arrive(1);
+    harness.request(1);
+    harness.lastRun().delivery.ack();
+    await harness.lastRun().fail(new Error('aborted'));
+    expect(harness.deadLetters).toEqual([]);
+  });
+
+  it('an event that is being decoded does not reach its handler', async () => {
+    const [harness, decoded] = [createHarness(), latch()];
+    harness.decode = () => decoded.promise;
+    await harness.arrive(1);
+    harness.request(1);
+    decoded.open();
+    await settled();
+    expect([harness.runs.length, harness.deadLetters.length]).toEqual([0, 1]);
+  });
+
+  it.each([
+    ['becomes a dead letter', { deadLetter: { subject: 'dead' } }, [0, 1]],
+    ['runs if its handler has no deadLetter', {}, [1, 0]],
+  ])('an event whose retry record holds the request %s', async (_title, options, counts) => {
+    const load = (event) => Promise.resolve().then(() => event.setStoredRetry({ record: { deadLetterBy: 'ada' } }));
+    const harness = new PipelineHarness(options, undefined, { retryRecords: { load, remove: () => undefined } });
+    await harness.arrive(1);
+    expect([harness.runs.length, harness.deadLetters.length]).toEqual(counts);
+  });
+
   it('a run that does not end is given up after three ack waits, and its late result is ignored', async () => {
     const harness = createHarness();
     const message = await harness.arrive(1);
@@ -113,6 +236,7 @@ it.each([
   ['called if a failed event is left for redelivery', {}, 1],
   ['not called if the event is retried in the process', { retry: { delayMs: 100 } }, 0],
   ['not called if the event becomes a dead letter', { maxDeliveries: 1, deadLetter: { subject: 'dead' } }, 0],
+  ['not called if the event is given up', { maxDeliveries: 1 }, 0],
 ])('onFailureLeft is %s', async (_title, options, count) => {
   const onFailureLeft = vi.fn();
   const harness = new PipelineHarness({ ackWaitMs, ...options }, undefined, { onFailureLeft });
