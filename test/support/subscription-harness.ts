@@ -74,6 +74,6 @@ export async function createSubscription(
     driver.subscriptions.find(({ closed }) => !closed)!.deliver(delivery);
     await settled();
   };
-  const monitor = subscription;
+  const { monitor } = subscription;
   return { subscription, monitor, driver, open: driver.subscriptions[0], clock, runs, lines, events, deliver };
 }

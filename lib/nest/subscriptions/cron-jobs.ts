@@ -14,7 +14,7 @@ import type { ProblemRegistry } from '../../core/reports/problems.js';
 import { realTimeOf } from '../../core/util/clock.js';
 import type { CheckedHandlers } from '../handlers/check-handlers.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
-import type { ServerContext } from './handler-subscription.js';
+import type { ServerContext } from './subscribed.js';
 
 /** The schedules of a server's `@StanCron` handlers. */
 export class CronJobs {

@@ -34,7 +34,7 @@ export function describeInstance(
       const held = pipeline.stalls.listHeld().slice(0, maxReportedPerHandler);
       const state = { isReceiving, isPaused: isPaused(subscription), isOverflowing: pipeline.isOverflowing() };
       const counts = { running, waiting, delayed: pipeline.delayedCount(), failing };
-      const throttle = subscription.throttles.describe();
+      const throttle = subscription.monitor.throttles.describe();
       return { service, subject, handler, ...state, ...counts, throttle, held, acked, deadLetterSubject };
     }),
     // A pause is no fault, and has a rule of its own.

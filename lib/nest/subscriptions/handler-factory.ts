@@ -43,8 +43,9 @@ import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import { SwitchingWarnings } from '../handlers/switching-warnings.js';
 import { logLine } from '../log/log.js';
 import type { CronJobs } from './cron-jobs.js';
-import { HandlerSubscription, toProblemOwner } from './handler-subscription.js';
-import type { ServerContext, Subscribed } from './handler-subscription.js';
+import { HandlerSubscription } from './handler-subscription.js';
+import { toProblemOwner } from './subscribed.js';
+import type { ServerContext, Subscribed } from './subscribed.js';
 import { WaitingStreams } from './waiting-streams.js';
 
 /** Builds the subscriptions of a server's handlers and replay inboxes, and owns what their pipelines share. */

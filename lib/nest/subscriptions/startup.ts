@@ -3,9 +3,9 @@ import { getControlSubject, getDeadLetterSubject } from '../../core/options/serv
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import { systemClock } from '../../core/util/clock.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
-import type { ServerContext } from './handler-subscription.js';
 import { OptionalChannels } from './optional-channels.js';
 import type { Pauses } from './pauses.js';
+import type { ServerContext } from './subscribed.js';
 
 /** Opens the channels that a server needs before it subscribes, and reports the slow steps of its start. */
 export class Startup {

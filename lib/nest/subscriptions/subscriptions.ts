@@ -41,12 +41,13 @@ import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
 import { describeActivity, describeInstance } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
-import { manualAckGraceMs, toProblemOwner } from './handler-subscription.js';
-import type { HandlerSubscription } from './handler-subscription.js';
-import type { HandlerLoad, ServerContext, SubscriptionState } from './handler-subscription.js';
+import { manualAckGraceMs } from './handler-subscription.js';
+import type { HandlerLoad, HandlerSubscription, SubscriptionState } from './handler-subscription.js';
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
 import { Startup } from './startup.js';
+import { toProblemOwner } from './subscribed.js';
+import type { ServerContext } from './subscribed.js';
 
 /** A server's subscriptions to one driver, from `listen()` to `close()`: it subscribes, pauses and drains them. */
 export class Subscriptions {
@@ -81,7 +82,7 @@ export class Subscriptions {
     this.problems = new ProblemRegistry(clock);
     this.problems.watch(() => driver.problems?.());
     this.problems.watch(() => this.listPauses());
-    this.problems.watch(() => [...this.handlers.values()].flatMap((each) => each.listProblems()));
+    this.problems.watch(() => [...this.handlers.values()].flatMap(({ monitor }) => monitor.listProblems()));
     const { clientId } = options.connection;
     const cluster = getQueriedCluster(options.connection);
     this.ledgers = new LedgerExchange({ runId: this.runId, clientId, cluster }, driver, clock);
@@ -155,7 +156,7 @@ export class Subscriptions {
       this.ledgers.shareDriver(),
       getQueriedCluster(options.connection),
       (filter) => ({ ...describeInstance(options, handlers.map(describe), listProblems(), filter), ...describeRun() }),
-      () => [...this.handlers.values()].map((subscription) => subscription.listFailingEvents()),
+      () => [...this.handlers.values()].map(({ monitor }) => monitor.listFailingEvents()),
       () => [...this.handlers.values()].flatMap(({ pipeline }) => pipeline.listRunningEvents()),
       () => ({
         ...describeRun(),
@@ -164,7 +165,7 @@ export class Subscriptions {
       }),
       (filter) =>
         [...this.handlers].filter(
-          ([handler, each]) => selectsHandler(filter, handler) && each.endThrottles(filter.keys),
+          ([handler, { monitor }]) => selectsHandler(filter, handler) && monitor.endThrottles(filter.keys),
         ).length > 0,
     );
     announce({ ...presence, isStopping: this.isDraining() });
@@ -321,14 +322,14 @@ export class Subscriptions {
         maxStallCheckIntervalMs,
       ),
       run: () => {
-        for (const subscription of this.handlers.values()) subscription.checkStalls();
+        for (const { monitor } of this.handlers.values()) monitor.checkStalls();
       },
     });
     this.stallChecks.start();
   }
 
   private startLossChecks(): void {
-    const ledgers = [...this.handlers.values()].map((subscription) => subscription.openLedger(this.ledgers));
+    const ledgers = [...this.handlers.values()].map(({ monitor }) => monitor.openLedger(this.ledgers));
     const run = async (): Promise<void> => {
       // The next check repeats a query that has failed.
       if (this.driver.isReady())

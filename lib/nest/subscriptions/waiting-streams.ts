@@ -11,8 +11,8 @@ import { getSchedulesSubject } from '../../core/options/service.js';
 import { subjectProblem } from '../../core/options/subscription.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
-import { toProblemOwner } from './handler-subscription.js';
-import type { ServerContext } from './handler-subscription.js';
+import { toProblemOwner } from './subscribed.js';
+import type { ServerContext } from './subscribed.js';
 
 /** Opens the waiting stream of each service that needs one, and builds its handlers' retry records and rates on it. */
 export class WaitingStreams {
