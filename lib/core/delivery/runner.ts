@@ -26,7 +26,7 @@ import type { TrackedEvent } from './tracked-event.js';
 export class Runner implements RunHost {
   readonly options: ResolvedSubscriptionOptions;
   readonly clock: Clock;
-  /** The runs that continue asynchronously, and since when in real time. Synchronous runs cannot hang. */
+  /** See `running`. Synchronous runs are left out, since they end before any check could see them. */
   private readonly watched = new Map<Run, number>();
   /** Each run gets its own child of this async context, so `enterWith()` cannot leak between events. */
   private readonly context = new AsyncResource('StanSubscription', manualDestroy);
@@ -62,56 +62,6 @@ export class Runner implements RunHost {
 
   inOwnContext<Argument, Result>(work: (argument: Argument) => Result, argument: Argument): Result {
     return this.context.runInAsyncScope(createContext).runInAsyncScope(work, undefined, argument);
-  }
-
-  /** Aborts each run whose event an operator wants dead-lettered. */
-  abortRequestedRuns(): void {
-    const limitMs = stallLimitMs(getConfiguredAckWaitMs(this.options));
-    for (const run of [...this.watched.keys()]) {
-      const request = run.event.isSettled() ? undefined : this.findDeadLetterRequest(run.event.storedMessage);
-      if (request === undefined) continue;
-      const { subject, sequence } = run.message;
-      run.abort('operator', new UnfinishedHandlerError(subject, sequence, limitMs, undefined, 'operator'), request.by);
-    }
-  }
-
-  /**
-   * Gives up on each run that has not ended three ack waits after an operator's abort, or that hangs. Returns their stored
-   * messages.
-   */
-  abandonRequestedRuns(isHanging: (run: Run) => boolean): DriverMessage[] {
-    const overdueSinceMs = this.clock.nowMs() - stallLimitMs(getConfiguredAckWaitMs(this.options));
-    const abandoned: DriverMessage[] = [];
-    for (const run of [...this.watched.keys()]) {
-      const abort = run.lastAbort;
-      if (abort?.cause !== 'operator' || !run.canBeAbandoned()) continue;
-      if (abort.atMs > overdueSinceMs && !isHanging(run)) continue;
-      abandoned.push(run.event.storedMessage);
-      run.abandon();
-      this.endOnRequest(run, this.policy.isHeld(run.event));
-    }
-    return abandoned;
-  }
-
-  predictLastAttempt(run: Run): boolean | undefined {
-    return this.failureHandler.isLastAttempt(run.event, this.getFailureContext(run));
-  }
-
-  reportLateReturn(run: Run): void {
-    this.setup.onLateReturn?.(run);
-  }
-
-  reportEndedByInterceptor(run: Run): void {
-    this.setup.onEndedByInterceptor?.(run);
-  }
-
-  releaseLimits({ event }: Run): void {
-    this.scheduler.releaseLimits(event);
-  }
-
-  findDeadLetterRequest(message: DriverMessage): DeadLetterRequest | undefined {
-    const { deadLetterRequests, service, options } = this.setup;
-    return options.deadLetter === undefined ? undefined : deadLetterRequests?.find(service, message);
   }
 
   /** Hot path: not an async function, and creates no promise for a synchronous handler. */
@@ -158,7 +108,7 @@ export class Runner implements RunHost {
     const sinceMs = this.watched.size > 0 ? this.watched.get(run) : undefined;
     if (sinceMs !== undefined) this.onSucceeded(realTimeOf(this.clock).nowMs() - sinceMs);
     if (outcome !== 'left') {
-      // Before the ack, which clears the event's failures.
+      // Record the success first, since the ack clears the event's failures.
       if (outcome !== 'skipped') this.failureHandler.succeeded(event);
       if (this.options.ackMode === 'afterHandler') event.ack();
       else if (!event.isSettled() && event.source.kind === 'delivered') event.returnedWithoutAck(this.clock.nowMs());
@@ -167,6 +117,23 @@ export class Runner implements RunHost {
     this.monitor.check(event);
     this.end(run);
   };
+
+  private emitHandled(run: Run): void {
+    const { message, event } = run;
+    const timing = run.timingAt(this.clock.nowMs());
+    if (timing === undefined) return;
+    const attributes = { ...getMessageAttributes(this.setup, message), isAcked: event.isSettled(), tries: event.tries };
+    this.setup.emit({ type: 'handled', ...attributes, deliveries: message.redeliveryCount + 1, ...timing });
+  }
+
+  private end(run: Run, retryInMs?: number): void {
+    this.watched.delete(run);
+    run.end();
+    this.repeated.ended(run.event);
+    this.scheduler.ended(run.event, retryInMs);
+  }
+
+  // Failures.
 
   private fail(run: Run, error: unknown, isDecoding: boolean): void {
     ignoreRejection(error);
@@ -192,12 +159,12 @@ export class Runner implements RunHost {
     });
   }
 
-  /** An event must not run concurrently with itself, although the transaction of its handler has been rolled back. */
+  /** Waits for a handler that has outlived its rolled-back transaction, so that a retry cannot overlap it. */
   private async waitForHandler(run: Run, error: unknown): Promise<void> {
     const { source } = run;
     const ended = run.whenHandlerEnds();
     run.waitsFor = undefined;
-    // The rollback has unlocked a parked event, so it is postponed instead, as in-progress acks do for the others.
+    // The rollback has unlocked a parked event, so keep postponing it, or another instance would run it.
     const ackWaitMs = getConfiguredAckWaitMs(this.options);
     const lease: PeriodicTask = new PeriodicTask({
       clock: this.clock,
@@ -211,42 +178,6 @@ export class Runner implements RunHost {
     await lease.whenIdle();
   }
 
-  /**
-   * If the event is not held any more, another member may have it, and its next delivery writes the dead letter. A parked
-   * event counts as hanging until it is removed: a statement of its handler may keep it locked.
-   */
-  private endOnRequest(run: Run, isHeld: boolean): void {
-    const by = run.lastAbort?.requestedBy;
-    if (!isHeld || by === undefined) this.end(run);
-    else void this.failureHandler.deadLetterOnRequest(run.event, by, true).then(() => this.end(run));
-  }
-
-  private deadLetterIfRequested(run: Run): boolean {
-    const { event } = run;
-    const recorded = this.options.deadLetter === undefined ? undefined : event.storedRetry?.record.deadLetterBy;
-    const by = this.findDeadLetterRequest(event.storedMessage)?.by ?? recorded;
-    if (by === undefined) return false;
-    // The request must not abort it as well.
-    this.watched.delete(run);
-    void this.failureHandler.deadLetterOnRequest(event, by, false).then(() => this.end(run));
-    return true;
-  }
-
-  private end(run: Run, retryInMs?: number): void {
-    this.watched.delete(run);
-    run.end();
-    this.repeated.ended(run.event);
-    this.scheduler.ended(run.event, retryInMs);
-  }
-
-  private emitHandled(run: Run): void {
-    const { message, event } = run;
-    const timing = run.timingAt(this.clock.nowMs());
-    if (timing === undefined) return;
-    const attributes = { ...getMessageAttributes(this.setup, message), isAcked: event.isSettled(), tries: event.tries };
-    this.setup.emit({ type: 'handled', ...attributes, deliveries: message.redeliveryCount + 1, ...timing });
-  }
-
   private getFailureContext({ event, abortedBy }: Run): FailureContext {
     return {
       ackWaitLeftMs: this.policy.getTimeForRetryMs(event),
@@ -255,9 +186,84 @@ export class Runner implements RunHost {
       heldCount: this.scheduler.heldCount(),
     };
   }
+
+  // Calls from a `Run`.
+
+  predictLastAttempt(run: Run): boolean | undefined {
+    return this.failureHandler.isLastAttempt(run.event, this.getFailureContext(run));
+  }
+
+  reportLateReturn(run: Run): void {
+    this.setup.onLateReturn?.(run);
+  }
+
+  reportEndedByInterceptor(run: Run): void {
+    this.setup.onEndedByInterceptor?.(run);
+  }
+
+  releaseLimits({ event }: Run): void {
+    this.scheduler.releaseLimits(event);
+  }
+
+  // An operator's requests to dead-letter an event.
+
+  findDeadLetterRequest(message: DriverMessage): DeadLetterRequest | undefined {
+    const { deadLetterRequests, service, options } = this.setup;
+    return options.deadLetter === undefined ? undefined : deadLetterRequests?.find(service, message);
+  }
+
+  private deadLetterIfRequested(run: Run): boolean {
+    const { event } = run;
+    const recorded = this.options.deadLetter === undefined ? undefined : event.storedRetry?.record.deadLetterBy;
+    const by = this.findDeadLetterRequest(event.storedMessage)?.by ?? recorded;
+    if (by === undefined) return false;
+    // Otherwise `abortRequestedRuns()` would apply the same request to this run again.
+    this.watched.delete(run);
+    void this.failureHandler.deadLetterOnRequest(event, by, false).then(() => this.end(run));
+    return true;
+  }
+
+  /** Aborts each run whose event an operator wants dead-lettered. */
+  abortRequestedRuns(): void {
+    const limitMs = stallLimitMs(getConfiguredAckWaitMs(this.options));
+    for (const run of [...this.watched.keys()]) {
+      const request = run.event.isSettled() ? undefined : this.findDeadLetterRequest(run.event.storedMessage);
+      if (request === undefined) continue;
+      const { subject, sequence } = run.message;
+      run.abort('operator', new UnfinishedHandlerError(subject, sequence, limitMs, undefined, 'operator'), request.by);
+    }
+  }
+
+  /**
+   * Gives up on each run that ignores an operator's abort: after three ack waits, or at once if it already counts as
+   * hanging. Returns the stored messages of these runs.
+   */
+  abandonRequestedRuns(isHanging: (run: Run) => boolean): DriverMessage[] {
+    const overdueSinceMs = this.clock.nowMs() - stallLimitMs(getConfiguredAckWaitMs(this.options));
+    const abandoned: DriverMessage[] = [];
+    for (const run of [...this.watched.keys()]) {
+      const abort = run.lastAbort;
+      if (abort?.cause !== 'operator' || !run.canBeAbandoned()) continue;
+      if (abort.atMs > overdueSinceMs && !isHanging(run)) continue;
+      abandoned.push(run.event.storedMessage);
+      run.abandon();
+      this.endOnRequest(run, this.policy.isHeld(run.event));
+    }
+    return abandoned;
+  }
+
+  /**
+   * Writes the dead letter if this member still holds the event. Otherwise the event's next delivery writes it.
+   * The run counts as hanging during the write, since the handler's query may lock a parked event and block its removal.
+   */
+  private endOnRequest(run: Run, isHeld: boolean): void {
+    const by = run.lastAbort?.requestedBy;
+    if (!isHeld || by === undefined) this.end(run);
+    else void this.failureHandler.deadLetterOnRequest(run.event, by, true).then(() => this.end(run));
+  }
 }
 
-/** Shared, because allocating it costs as much as the resource itself. */
+/** Shared, because allocating these options costs as much as creating the `AsyncResource`. */
 const manualDestroy = { requireManualDestroy: true };
 
 const createContext = (): AsyncResource => new AsyncResource('StanDelivery', manualDestroy);
