@@ -32,7 +32,7 @@ export function toVersionName({ consumer, stream, key, version }: EntityVersion)
   return JSON.stringify([consumer, stream, key, version]);
 }
 
-/** A crash can leave the record of an event that has become a dead letter. */
+/** A retry record is ignored once it is this overdue, since a crash after dead-lettering can leave a stale record. */
 const maxOverdueMs = 60_000;
 
 /** Enough for a few thousand records. */

@@ -64,7 +64,8 @@ export const ownStreams: Readonly<Record<StreamPurpose, OwnStream>> = {
   },
   waiting: {
     holds: 'retry records and rate limits',
-    // The age is twice the longest step of `backoffMs`. With `discard: new`, a full stream would stop the rate limits.
+    // A retry record must outlive its delay, so `max_age` is twice the longest delay that `backoffMs` allows.
+    // Do not add `discard: new`: a full stream would then reject the writes that rate limits need.
     required: { max_msgs_per_subject: 2, max_age: 60 * dayNs },
     // The duplicate window is the server's, since the option's may be too short for `perSecond`.
     options: ['replicas', 'maxBytes'],

@@ -88,8 +88,8 @@ export class PromisedOutcome implements EmitOutcome {
   constructor(private readonly resolve: (receipt: PublishReceipt | Promise<never>) => void) {}
 
   settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
-    // Without an error there is a receipt. Resolving with a rejected promise rejects, and marks that promise as
-    // handled.
+    // The cast is safe, since callers pass either an error or a receipt.
+    // `resolve(Promise.reject(error))` has the same effect as `reject(error)`.
     this.resolve(error === undefined ? (receipt as PublishReceipt) : Promise.reject(error));
   }
 }

@@ -185,8 +185,8 @@ export class ControlChannel {
   }
 
   /**
-   * After two concurrent changes, the later list lacks the earlier change. The instance that wrote it stores the merged
-   * list. Never rejects.
+   * Each message holds all pauses, so this instance's message may have overwritten a concurrent change. If it has, this
+   * publishes the merged list. Never rejects.
    */
   private async restore(lacksRequests: boolean): Promise<void> {
     const missing = this.history.undone() ?? (lacksRequests ? this.history.current : undefined);

@@ -54,7 +54,7 @@ export class OutboxRoundSql {
               SELECT service FROM ${this.leases} WHERE service = ${this.service} AND owner = ${owner} FOR UPDATE SKIP LOCKED)`;
   }
 
-  /** For the quick round, which does not run during a backlog. See `isReadyAndIn()`. */
+  /** `position = ANY` may scan a whole backlog, but only the quick round uses this, and never during a backlog. */
   remove(refs: string, positions: string): string {
     return `DELETE FROM ${this.ready} AND position = ANY (${positions}) AND (${hasRefIn(refs)}) IS TRUE`;
   }

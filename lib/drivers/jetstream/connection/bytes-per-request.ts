@@ -5,8 +5,8 @@ const minBytes = 1024 * 1024;
 const maxSubjectBytes = 8 * 1024;
 
 /**
- * The `max_bytes` of a pull request: the maximum size of one event. The server drops a connection whose backlog exceeds
- * `max_pending`, but announces only `max_payload`, which is never higher.
+ * The `max_bytes` of a pull request: just enough for the largest event. More could exceed `max_pending`, at which the
+ * server drops the connection. Clients cannot read that limit, but it is at least `max_payload`.
  */
 export function bytesPerRequest(connection: NatsConnection | undefined): number {
   return Math.max(connection?.info?.max_payload ?? 0, minBytes) + maxSubjectBytes;

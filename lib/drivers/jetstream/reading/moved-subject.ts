@@ -66,7 +66,7 @@ export async function finishMovedSubject(
     await api.putConsumer(home, { ...config, metadata }, 'update');
     for (const stream of streams) await unlessMissing(api.deleteConsumer(stream, name));
   } catch {
-    // The remaining counterparts also show that their events were read.
+    // Safe to ignore: a consumer that is left in another stream has no unread events, so `unreadIn()` skips that stream.
   }
 }
 
