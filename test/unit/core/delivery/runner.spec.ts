@@ -252,3 +252,28 @@ it('only events that wait for their retry count as delayed', async () => {
   await harness.lastRun().fail(new Error('no'));
   expect(harness.pipeline.delayedCount()).toBe(1);
 });
+
+it('after a synchronous run, a queued event of a group still starts only within its ack wait', async () => {
+  const harness = new PipelineHarness({ ackWaitMs, queueGroup: 'orders', concurrency: 1 });
+  harness.handleAtOnce = () => undefined;
+  await harness.arrive(1);
+  harness.handleAtOnce = undefined;
+  for (const sequence of [2, 3, 4]) await harness.arrive(sequence);
+  await harness.lastRun().succeed();
+  await harness.clock.advance(ackWaitMs - 1);
+  await harness.lastRun().succeed();
+  expect(harness.runs.map(({ sequence }) => sequence)).toEqual([2, 3]);
+});
+
+it.each([
+  ['delivered', false, 1],
+  ['delivered', true, 0],
+  ['replayed', false, 0],
+])('with manual acks, a %s event (acked: %s) has %i unacked runs', async (kind, isAcked, count) => {
+  const harness = new PipelineHarness({ ackMode: 'manual' });
+  harness.pipeline.acceptFrom(makeMessage(1), { kind });
+  const { delivery, succeed } = harness.lastRun();
+  if (isAcked) delivery.ack();
+  await succeed();
+  expect(delivery.event.unackedRuns).toBe(count);
+});
