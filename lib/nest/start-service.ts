@@ -5,7 +5,7 @@ import type { Server } from 'node:http';
 import { Server as NetServer } from 'node:net';
 import { constants } from 'node:os';
 
-import { ConnectFailedError, ConnectTimeoutError } from '../core/errors/connection.js';
+import { ConnectFailedError, ConnectTimeoutError, StanClosedError } from '../core/errors/connection.js';
 import { errorText } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { readOptionGroup } from '../core/options/read-options.js';
@@ -13,6 +13,7 @@ import { Expect, isObject } from '../core/options/rules.js';
 import { ServiceDiagnostics } from './module/service-diagnostics.js';
 import { namedServiceToken } from './module/named-service.js';
 import { createForeignModuleError } from './module/package-copies.js';
+import { describeMissingVariables } from './module/service-options.js';
 import { testEnvironment } from './module/test-environment.js';
 import { getServer, initOnce } from './patches/nest-versions.js';
 import { startTransports } from './patches/transport-starts.js';
@@ -112,7 +113,9 @@ async function startUnlessSignaled(
     await start(app, service, options);
   } catch (error) {
     if (received === undefined || !service.server.serverLifecycle.appShutdown.hasBegun) throw error;
-    service.log.log(`${received} has interrupted the start: ${errorText(error)}`);
+    // A StanClosedError is the shutdown itself, and its advice is for callers of close().
+    const reason = error instanceof StanClosedError ? '' : `: ${errorText(error)}`;
+    service.log.log(`${received} has interrupted the start${reason}`);
   } finally {
     for (const signal of handled) process.off(signal, onSignal);
   }
@@ -137,7 +140,7 @@ async function start(app: INestApplication, service: ServiceDiagnostics, options
   try {
     await startTransports(app);
   } catch (error) {
-    throw withMissingVariables(error, missing);
+    throw withMissingVariables(error, describeMissingVariables(missing, error));
   }
 }
 
@@ -173,10 +176,10 @@ function findService(app: INestApplication): ServiceDiagnostics {
 }
 
 /** A missing variable is the most likely reason why no server responds at the default address. */
-function withMissingVariables(error: unknown, missing: readonly string[]): unknown {
-  if (missing.length === 0) return error;
+function withMissingVariables(error: unknown, variables: string): unknown {
+  if (variables === '') return error;
   const adviceAfter = (text: string, { message }: Error): string =>
-    `${message.slice(message.indexOf(`${text}; `) + text.length + 2)}; or set ${missing.join(' and ')}`;
+    `${message.slice(message.indexOf(`${text}; `) + text.length + 2)}; or set ${variables}`;
   if (error instanceof ConnectTimeoutError) {
     const { servers, timeoutMs } = error;
     return new ConnectTimeoutError(servers, timeoutMs, { advice: adviceAfter(`${timeoutMs} ms`, error), cause: error });

@@ -7,6 +7,7 @@ import { isRealServer, ServerStan } from '../server-stan.js';
 import type { ServerRegistration } from '../server/server-registration.js';
 import { BootstrapCheck } from './bootstrap-check.js';
 import { checkDisabledOutbox } from './disabled-outbox.js';
+import { describeMissingVariables } from './service-options.js';
 
 interface ServiceParts {
   readonly server: ServerStan;
@@ -16,7 +17,7 @@ interface ServiceParts {
   readonly outbox: unknown;
   readonly modules: ModulesContainer;
   readonly http: HttpAdapterHost | undefined;
-  /** Unset environment variables, and the defaults used instead. */
+  /** The names of unset environment variables. */
   readonly missing: readonly string[];
 }
 
@@ -43,8 +44,8 @@ export class ServiceDiagnostics {
     this.name = this.registration.options.service ?? '';
     const warning = checkDisabledOutbox(outbox, modules);
     if (warning !== undefined) this.log.warn(warning);
-    server.on('connectAttemptFailed', () => this.logMissingVariables());
-    client?.on('connectAttemptFailed', () => this.logMissingVariables());
+    server.on('connectAttemptFailed', ({ error }) => this.logMissingVariables(error));
+    client?.on('connectAttemptFailed', ({ error }) => this.logMissingVariables(error));
     this.bootstrap = new BootstrapCheck(server, modules, http, this.log);
   }
 
@@ -103,8 +104,9 @@ export class ServiceDiagnostics {
     );
   }
 
-  private logMissingVariables(): void {
-    if (this.missing.length === 0 || !this.warnings.allows()) return;
-    this.log.warn(`not set in the environment: ${this.missing.join(', ')}`);
+  private logMissingVariables(error: unknown): void {
+    const variables = describeMissingVariables(this.missing, error);
+    if (variables === '' || !this.warnings.allows(variables)) return;
+    this.log.warn(`cannot connect: check that the server is running, or set ${variables}`);
   }
 }

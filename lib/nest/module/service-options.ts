@@ -5,6 +5,7 @@ import { hostname } from 'node:os';
 import { readJetStreamAccess, withJetStreamAccess } from '../../core/environment/connection-variables.js';
 import { readDriverName, parseMonitoringUrls, readVariable } from '../../core/environment/environment.js';
 import type { Environment } from '../../core/environment/environment.js';
+import { ConnectFailedError, ConnectTimeoutError } from '../../core/errors/connection.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { describeFileError, redactPath, redactServerUrl } from '../../core/errors/redact.js';
 import { clientIdSourceKey, uniqueClientId, StanConnectionOptions } from '../../core/options/connection.js';
@@ -66,7 +67,7 @@ export interface ServiceSettings {
   readonly client: StanClientOptions;
   readonly hasOutbox: boolean;
   readonly hasRelay: boolean;
-  /** Unset variables and the defaults used instead, for the message of a failed connection. */
+  /** The names of unset variables, for the message of a failed connection. */
   readonly missing: readonly string[];
 }
 
@@ -198,11 +199,19 @@ function findMissingVariables(
 ): string[] {
   const isMissing = (name: string): boolean => readVariable(env, name) === undefined;
   return [
-    ...(servers === undefined && isMissing('NATS_URL') ? [`NATS_URL (it tries ${defaultServers})`] : []),
-    ...(clusterId === undefined && driver === undefined && isMissing('NATS_CLUSTER_ID')
-      ? ['NATS_CLUSTER_ID (it asks for "test-cluster")']
-      : []),
+    ...(servers === undefined && isMissing('NATS_URL') ? ['NATS_URL'] : []),
+    ...(clusterId === undefined && driver === undefined && isMissing('NATS_CLUSTER_ID') ? ['NATS_CLUSTER_ID'] : []),
   ];
+}
+
+/** The unset variables that could explain the error, or `''`. A wrong cluster id only ever causes a timeout. */
+export function describeMissingVariables(missing: readonly string[], error: unknown): string {
+  const isTimeout = error instanceof ConnectTimeoutError;
+  if (!isTimeout && !(error instanceof ConnectFailedError)) return '';
+  return [
+    ...(missing.includes('NATS_URL') ? [`NATS_URL (it tries ${defaultServers})`] : []),
+    ...(missing.includes('NATS_CLUSTER_ID') && isTimeout ? ['NATS_CLUSTER_ID (it asks for "test-cluster")'] : []),
+  ].join(' and ');
 }
 
 /** Reads by name, so that the options may be a class instance with getters, as `ServerStan` and `ClientStan` allow. */

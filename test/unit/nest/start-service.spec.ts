@@ -5,6 +5,7 @@ import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { ClientStan, ServerStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
+import { StanBroker } from 'nestjs-stan/broker';
 import { describe, expect, it } from 'vitest';
 import { testEnvironment } from '../../../lib/nest/module/test-environment.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -13,36 +14,50 @@ import { useEventLoopTime } from '../../support/event-loop-time.js';
 import { collectingLogger, moduleOf } from '../../support/stan-app.js';
 
 describe('startService', () => {
-  it('names the missing variable if no server responds', async () => {
-    useEventLoopTime();
-    const servers = `127.0.0.1:${String(await closedPort())}`;
-    const forRoot = StanModule.forRoot({ service: 'orders', servers, reconnect: { firstConnectTimeoutMs: 600 } });
+  /** Returns the error and the warnings of a start without environment variables. */
+  async function failToStart(servers: string) {
+    const reconnect = { firstConnectTimeoutMs: 600 };
+    const forRoot = StanModule.forRoot({ service: 'orders', servers, connectTimeoutMs: 100, reconnect });
     const controllers = [listenerFor('tickets', {}, () => undefined)];
     const logger = collectingLogger();
     const app = await testEnvironment.run({ variables: {}, options: { servers } }, () =>
       NestFactory.create(moduleOf({ imports: [forRoot], controllers }), { logger, abortOnError: false }),
     );
     cleanUpAfterTest(() => app.close());
-    await expect(startService(app)).rejects.toThrow(
-      'check servers, clusterId and the network; or set NATS_CLUSTER_ID (it asks for "test-cluster")',
-    );
-    expect(
-      logger.lines.filter(({ text }) => text.includes('not set in the environment: NATS_CLUSTER_ID')),
-    ).toHaveLength(1);
+    const error = await startService(app).catch(String);
+    return { error, warnings: logger.lines.filter(({ level }) => level === 'warn').map(({ text }) => text) };
+  }
+
+  it('suggests NATS_CLUSTER_ID once if the server has another cluster id', async () => {
+    const broker = await StanBroker.start({ port: 0, clusterId: 'shop' });
+    cleanUpAfterTest(() => broker.close());
+    useEventLoopTime();
+    const { error, warnings } = await failToStart(broker.url);
+    const hint = 'or set NATS_CLUSTER_ID (it asks for "test-cluster")';
+    expect(error).toContain(`is correct; ${hint}`);
+    expect(warnings.filter((text) => text.includes(`check that the server is running, ${hint}`))).toHaveLength(1);
+  });
+
+  it('does not suggest NATS_CLUSTER_ID if the server is down', async () => {
+    useEventLoopTime();
+    const { error, warnings } = await failToStart(`127.0.0.1:${String(await closedPort())}`);
+    expect(error).toContain('ECONNREFUSED');
+    expect([error, ...warnings].join()).not.toContain('NATS_CLUSTER_ID');
   });
 
   async function startWithoutBroker() {
     const servers = `127.0.0.1:${String(await closedPort())}`;
     const imports = [StanModule.forRoot({ service: 'orders', servers })];
     const controllers = [listenerFor('tickets', {}, () => undefined)];
-    const app = await NestFactory.create(moduleOf({ imports, controllers }), { logger: false });
+    const logger = collectingLogger();
+    const app = await NestFactory.create(moduleOf({ imports, controllers }), { logger });
     cleanUpAfterTest(() => app.close());
     const waiting = new Promise((resolve) => app.get(ServerStan).on('connectAttemptFailed', resolve));
-    return { app, waiting, start: () => startService(app, { enableShutdownHooks: false }) };
+    return { app, waiting, log: logger.lines, start: () => startService(app, { enableShutdownHooks: false }) };
   }
 
   it('resolves if a signal shuts the app down while it waits for the broker', async () => {
-    const { app, waiting, start } = await startWithoutBroker();
+    const { app, waiting, log, start } = await startWithoutBroker();
     // Nest 10 leaks the listeners of an app that enables its hooks twice, as in another file. They would end this worker.
     for (const listener of process.listeners('SIGUSR2')) {
       process.off('SIGUSR2', listener);
@@ -53,6 +68,7 @@ describe('startService', () => {
     await waiting;
     process.emit('SIGUSR2', 'SIGUSR2');
     await expect(starting).resolves.toBeUndefined();
+    expect(log).toContainEqual({ level: 'log', text: expect.stringMatching(/SIGUSR2 has interrupted the start(?!:)/) });
   });
 
   it('rejects if the app is closed without a signal while it waits for the broker', async () => {

@@ -4,8 +4,13 @@ import { join } from 'node:path';
 import type { StanServiceOptions } from 'nestjs-stan';
 import { StanLag } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
+import { ConnectFailedError, ConnectTimeoutError } from '../../../../lib/core/errors/connection.js';
 import { testEnvironment } from '../../../../lib/nest/module/test-environment.js';
-import { defaultClientId, resolveSettings } from '../../../../lib/nest/module/service-options.js';
+import {
+  defaultClientId,
+  resolveSettings,
+  describeMissingVariables,
+} from '../../../../lib/nest/module/service-options.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 
 const pod = { KUBERNETES_SERVICE_HOST: '10.0.0.1' };
@@ -73,10 +78,12 @@ describe('the settings of a service', () => {
 
   it('name the missing variables, with the defaults used instead', async () => {
     const { missing } = await within({ NATS_URL: '' });
-    expect(missing).toEqual([
+    expect(describeMissingVariables(missing, new ConnectTimeoutError([], 1))).toBe(
+      'NATS_URL (it tries nats://127.0.0.1:4222) and NATS_CLUSTER_ID (it asks for "test-cluster")',
+    );
+    expect(describeMissingVariables(missing, new ConnectFailedError([], 'ECONNREFUSED'))).toBe(
       'NATS_URL (it tries nats://127.0.0.1:4222)',
-      'NATS_CLUSTER_ID (it asks for "test-cluster")',
-    ]);
+    );
     expect((await within({ NATS_URL: 'stan:4222', NATS_CLUSTER_ID: 'shop' })).missing).toEqual([]);
   });
 
