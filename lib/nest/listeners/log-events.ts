@@ -239,7 +239,7 @@ export function logParkingEvent(logger: LoggerService, event: ParkingEvent): voi
   const outcome =
     event.type === 'parked'
       ? 'is parked until the previous version is applied'
-      : `is no longer parked: ${event.outcome}`;
+      : `was parked, and ${event.outcome === 'counted' ? 'has now been applied' : 'is now dropped as stale'}`;
   logger.debug?.(`${handler}: ${what} ${outcome}`);
 }
 

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import type { DriverEvent } from '../../../../lib/core/driver/driver.js';
 import { ClientStan, ConnectTimeoutError, StanClosedError } from '../../../../lib/index.js';
+import { logParkingEvent } from '../../../../lib/nest/listeners/log-events.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
 import { eventually } from '../../../support/wait.js';
 
@@ -95,4 +96,13 @@ it('logs a failed emit without a subscriber with its subject and error as fields
     event: 'publishError',
     code: 'STAN_INVALID_SUBJECT',
   });
+});
+
+it.each([
+  ['counted', 'was parked, and has now been applied'],
+  ['stale', 'was parked, and is now dropped as stale'],
+] as const)('logs a parked event with the outcome %s as "%s"', (outcome, text) => {
+  const event = { handler: 'Copies.update', subject: 'updated', sequence: 7, stream: 'ticket', key: 'a', version: 2 };
+  logParkingEvent(new Logger(), { type: 'unparked', outcome, ...event });
+  expect(logged).toEqual([['debug', `Copies.update: event 7 of "updated" (version 2 of ticket "a") ${text}`]]);
 });
