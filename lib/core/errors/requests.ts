@@ -36,9 +36,11 @@ export class NoReplyError extends StanError {
     readonly subject: string,
     readonly reason: string,
     options?: ErrorOptions,
+    isTimeout = false,
   ) {
+    const hint = isTimeout ? "; to wait longer, set the call's timeoutMs or the client's requestTimeoutMs" : '';
     super(
-      `no reply to the request to "${subject}": ${reason}; its handler may have run, so repeat it only if that is safe`,
+      `no reply to the request to "${subject}": ${reason}; its handler may have run, so repeat it only if that is safe${hint}`,
       options,
     );
   }

@@ -180,7 +180,7 @@ export class RequestClient {
     if (unsent !== undefined) return new NotConnectedError(`${toAction(subject)} within ${timeoutMs} ms`);
     const hint =
       stream === undefined ? '' : `, and the stream "${stream}" captures this subject, which hides a missing service`;
-    return new NoReplyError(subject, `it timed out after ${timeoutMs} ms${hint}`);
+    return new NoReplyError(subject, `it timed out after ${timeoutMs} ms${hint}`, {}, true);
   }
 
   private fail(request: OpenRequest, error: unknown): void {

@@ -100,7 +100,7 @@ function exchange(sender: RequestSender, request: OutgoingRequest, observer: Obs
   if (rules === undefined) return send(observer);
   return new Observable(send)
     .pipe(
-      // A promise always has a value, so its schema must allow a missing one.
+      // `sendAsync()` resolves with `undefined` if the handler returns nothing, so validate that as the reply.
       isStream ? identity : defaultIfEmpty(undefined),
       checkEach((reply) => rules.check('reply', reply)),
     )

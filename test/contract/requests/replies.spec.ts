@@ -204,7 +204,11 @@ contract(
         await quietFor(300);
         const repliedAtMs = performance.now();
         values.next(1);
-        expect(await failure).toMatchObject({ code: 'STAN_NO_REPLY', reason: 'it timed out after 2500 ms' });
+        expect(await failure).toMatchObject({
+          code: 'STAN_NO_REPLY',
+          reason: 'it timed out after 2500 ms',
+          message: expect.stringContaining("set the call's timeoutMs or the client's requestTimeoutMs"),
+        });
         expect(performance.now() - repliedAtMs).toBeGreaterThan(2_400);
         values.complete();
       });
