@@ -3,8 +3,8 @@ import { describeError, isError } from './describe.js';
 import { redactServerUrl } from './redact.js';
 
 /**
- * The event store failed, not the handler: no connection, a lost commit, or too many conflicts. The event is
- * redelivered, and skipped if the commit did succeed.
+ * The event store's transaction failed: no connection, a lost commit, too many conflicts, or a failed statement whose
+ * error the handler has caught. The event is redelivered, and skipped if the commit did succeed.
  * @publicApi
  */
 export class EventStoreError extends StanError {
@@ -20,8 +20,11 @@ export class EventStoreError extends StanError {
   ) {
     const { cause } = options ?? {};
     const why = isError(cause) ? `: ${describeError(cause).message}` : '';
-    const first = hasBegun ? 'the statements of the handler, then ' : '';
-    super(`the event store failed to ${action}${why}; check ${first}the database`, options);
+    const message = hasBegun
+      ? `the handler's transaction failed, so the event store could not ${action}${why}; ` +
+        "check the handler's statements, even if it catches their errors, then the database"
+      : `the event store failed to ${action}${why}; check the database`;
+    super(message, options);
   }
 }
 

@@ -383,6 +383,15 @@ describe('every exported error', () => {
   });
 });
 
+describe('an event store error', () => {
+  it.each([
+    [false, /^the event store failed to record an event: the cause; check the database$/],
+    [true, /^the handler's transaction failed.*: the cause; .*even if it catches their errors/],
+  ])('names the likely culprit first when hasBegun is %s', (hasBegun, message) => {
+    expect(new errors.EventStoreError('record an event', { cause }, hasBegun).message).toMatch(message);
+  });
+});
+
 describe('a drain timeout error', () => {
   it.each([
     [1, 0, '1 handler still running; raise drainTimeoutMs above the slowest handler, except for long jobs'],
