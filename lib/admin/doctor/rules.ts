@@ -385,10 +385,10 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       if (!isIdleOffline(snapshot, subscription) || findMissedRun(snapshot, subscription) !== undefined)
         return undefined;
       if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription, channel);
-      return {
-        finding: 'it is offline, with no events to handle yet',
-        remedy: 'start the service, unless it is retired',
-      };
+      const finding = 'it is offline, with no events to handle yet';
+      if (listSiblings(subscription, channel).some(({ isOffline }) => !isOffline))
+        return { title: 'Unused durable', finding, remedy: adviseOnOffline(snapshot, subscription, channel) };
+      return { finding, remedy: 'start the service, unless it is retired or now uses another queue group or durable' };
     }),
   },
 

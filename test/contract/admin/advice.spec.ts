@@ -69,6 +69,15 @@ contract(
       await orders.expectHandled(1, 'last');
     });
 
+    it('removes the idle old durable of a running service, and keeps its new one', async () => {
+      const orders = await createOrders(t);
+      await (await orders.start()).close();
+      await orders.start({ durableName: 'restored' });
+      await orders.follow('stopped', { title: 'Unused durable' });
+      await orders.expectEachEventOnce();
+      await orders.expectHandled('last');
+    });
+
     it('removes the durable of a retired instance while another instance runs', async () => {
       const orders = await createOrders(t);
       const options = { queueGroup: false, durableName: orders.service } as const;
