@@ -7,6 +7,8 @@
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import ts from 'typescript';
+import { findTypeScriptBlocks } from './code-blocks.mjs';
+import { generatedFiles } from './generated-app.mjs';
 
 const root = join(import.meta.dirname, '..');
 const { name, exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -64,6 +66,7 @@ const api = [...new Set(probes.slice(0, own.length).flatMap(listExports).map(res
 const examples = api.flatMap(readExamples);
 const blocks = [...pages.flatMap(readBlocks), ...examples].filter(({ path }) => !path.endsWith('.before.ts'));
 for (const block of blocks) files.set(block.path, toSource(block));
+for (const [file, text] of Object.entries(generatedFiles)) files.set(join(root, 'docs-README-md', file), text);
 const program = ts.createProgram([globals, ...blocks.map(({ path }) => path)], options, host);
 const problems = blocks.flatMap(({ path, page, line, text }) => {
   const file = program.getSourceFile(path);
@@ -128,16 +131,14 @@ function readExamples(symbol) {
 
 function readBlocks(page) {
   const text = readFileSync(join(root, page), 'utf8');
-  return [...text.matchAll(/^( *)```(?:ts|typescript)\b[^\n]*\n([\s\S]*?)^\1```/gm)].map((match, index) => ({
+  return findTypeScriptBlocks(text).map(({ code, line }, index) => ({
     page,
     isComplete: index === 0 && !/^(docs\/tutorial|docs\/reference|sample-app)/.test(page),
     // Blocks that name their file, as `// orders.ts`, can import each other.
-    path: join(root, `docs-${page.replaceAll(/\W/g, '-')}`, /^\/\/ (\S+\.ts)$/m.exec(match[2])?.[1] ?? `${index}.ts`),
-    line: text.slice(0, match.index).split('\n').length + 1,
+    path: join(root, `docs-${page.replaceAll(/\W/g, '-')}`, /^\/\/ (\S+\.ts)$/m.exec(code)?.[1] ?? `${index}.ts`),
+    line,
     // Wraps a bare handler method in a class.
-    text: /^@(\w+\.)?\w*EventPattern\(/.test(match[2])
-      ? match[2].replace(/^/, 'class Listener { ').replace(/$/, '}')
-      : match[2],
+    text: /^@(\w+\.)?\w*EventPattern\(/.test(code) ? code.replace(/^/, 'class Listener { ').replace(/$/, '}') : code,
   }));
 }
 
