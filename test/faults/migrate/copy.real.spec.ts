@@ -148,6 +148,27 @@ describe('copying a channel', () => {
     await driver.close();
   });
 
+  it('before "open", verify counts an absent copy as dropped only if its event has reached max_age', async () => {
+    const migration = await MigrationFixture.start('real', { args: ['-ma', '1h'] });
+    const channel = fresh('ticket:created');
+    const driver = await migration.stanDriver(fresh('publisher'));
+    await publish(driver, channel, 5);
+    await copyOnce(migration);
+    await migration.run(({ jetstream }) => jetstream.request(`STREAM.PURGE.${toStreamName(channel)}`, { seq: 3 }));
+    const verifyLater = (laterMs: number) =>
+      migration.run(async (endpoints) => {
+        const { monitoring } = endpoints.stan;
+        const server = { ...(await monitoring.serverz()), now: new Date(Date.now() + laterMs).toISOString() };
+        vi.spyOn(monitoring, 'serverz').mockResolvedValue(server);
+        const verified: VerifiedChannel[] = [];
+        await verifyCopy(endpoints, (result) => verified.push(result));
+        return verified;
+      });
+    expect(await verifyLater(0)).toMatchObject([{ equal: 3, missing: [1, 2], droppedCount: 0 }]);
+    expect(await verifyLater(3_600_000)).toMatchObject([{ equal: 3, missing: [], droppedCount: 2 }]);
+    await driver.close();
+  });
+
   it('catches up if all missing events have expired on STAN', async () => {
     const migration = await MigrationFixture.start('real', { args: ['-ma', '2s'] });
     const channel = fresh('ticket:created');
