@@ -14,7 +14,8 @@ export function getChannelVersion(driver: Driver, channel: Partial<ChannelInfo>)
 const connectionIds = new WeakMap<Driver, number>();
 let lastConnectionId = 0;
 
-function getConnectionId(driver: Driver): number | undefined {
+/** Changes whenever the driver loses its connection or session. */
+export function getConnectionId(driver: Driver): number | undefined {
   if (!connectionIds.has(driver)) {
     connectionIds.set(driver, (lastConnectionId += 1));
     driver.on(({ type }) => {

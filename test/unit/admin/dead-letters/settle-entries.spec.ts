@@ -16,6 +16,7 @@ async function replay(subjects: string[], { refused = '', tooLarge = '', stopAft
     digests: new Map(),
     after: undefined,
     finishBeforeClose: (change) => change(),
+    omitSettled: async (batch) => batch,
     queue: 'dead',
     by: 'a@b',
     publish: async (subject, data) => {
