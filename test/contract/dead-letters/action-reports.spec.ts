@@ -8,7 +8,7 @@ import { createDeadLetterBytes } from '../../support/dead-letters.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
-import { eventually, latch } from '../../support/wait.js';
+import { eventually, latch, quietFor } from '../../support/wait.js';
 
 const patiently = { timeoutMs: 30_000 };
 
@@ -99,6 +99,23 @@ contract(
         expect(await second).toMatchObject({ steps: [{ sequence: 2 }] });
       },
     );
+
+    t.only('clientIdIsExclusive', 'names the lock if a concurrent call has used up limits.timeMs', async () => {
+      const { service } = await startOrders([undefined, undefined]);
+      const timeMs = 3_000;
+      const { deadLetters } = createAdmin({ clientId: fresh('admin'), limits: { timeMs } });
+      const isEditing = latch();
+      const edit = async (payload: Buffer) => {
+        isEditing.open();
+        await quietFor(timeMs);
+        return payload;
+      };
+      const first = deadLetters.replay({ service, sequences: [1], edit });
+      await isEditing.promise;
+      const warnings = [expect.stringContaining('waiting for the lock')];
+      expect(await deadLetters.replay({ service, sequences: [2] })).toMatchObject({ done: 0, remaining: 1, warnings });
+      expect(await first).toMatchObject({ done: 1 });
+    });
 
     it('finishes its batch when the admin is closed', async () => {
       const { service, deadLetters } = await startOrders([undefined, undefined, undefined]);
