@@ -84,7 +84,7 @@ export async function forget(context: AdminContext, request: ForgetRequest): Pro
   // Plan again: the service may have been started during the confirmation.
   const plan = await prepare();
   if (shown !== undefined) assertShown(service, plan, shown);
-  await dropDeadLetterRequests(session, wanted, plan.unselected);
+  await dropDeadLetterRequests(session, wanted, plan.outOfScope);
   // A consumer with several subjects is listed once for each.
   const durables = [...new Map(plan.durables.map((one) => [getIdentity(one), one])).values()];
   await removeDurables(session, durables);
@@ -156,76 +156,100 @@ export function describeKeptReplay(subject: string): string {
   );
 }
 
-interface Wanted {
-  /** The name as given. */
-  readonly service: string;
+interface Scope {
+  readonly target: Target;
   /** Undefined for all channels. */
   readonly channel: string | undefined;
   /** Undefined for all durables. */
   readonly durable: string | undefined;
+}
+
+interface Wanted extends Scope {
+  /** The name as given. */
+  readonly service: string;
   /** The connection flags, for suggested commands. */
   readonly flags: readonly string[];
-  readonly target: Target;
   /** Whether there are records to delete, so that a service without durables is not an error. */
   readonly hasRecords: boolean;
 }
 
-interface RemovalPlan {
+interface Selection {
   readonly durables: readonly SubscriptionDetails[];
-  /** A new durable on a replay channel would start from its first message. */
-  readonly keptReplays: readonly SubscriptionDetails[];
+  /** The service's subscriptions in the scope, durable or not. */
+  readonly inScope: readonly SubscriptionDetails[];
   /** The service's subscriptions that `durable` does not name. */
-  readonly unselected: readonly SubscriptionDetails[];
-  /** The subscriptions of other services that have a group of the same name. */
-  readonly ofOtherServices: readonly SubscriptionDetails[];
+  readonly outOfScope: readonly SubscriptionDetails[];
   /** What the removal means for other programs and services. */
   readonly warnings: readonly string[];
 }
 
+interface RemovalPlan extends Omit<Selection, 'inScope'> {
+  /** A new durable on a replay channel would start from its first message. */
+  readonly keptReplays: readonly SubscriptionDetails[];
+  /** The subscriptions of other services that have a group of the same name. */
+  readonly ofOtherServices: readonly SubscriptionDetails[];
+}
+
 /** @throws AdminError if there is nothing to forget, a stream is down, or the service is connected or paused */
 async function planRemoval(session: Session, wanted: Wanted): Promise<RemovalPlan> {
-  const { service, channel, durable, target, hasRecords } = wanted;
+  const { service, channel, target, hasRecords } = wanted;
   const source = await session.channels();
-  const channels =
-    channel === undefined
-      ? await readAllChannels(source, service)
-      : [(await findListedChannel(source, channel)) ?? (await requireChannel(source, channel))];
+  const channels = await findChannels(source, wanted);
   const control = await source.channel(target.control);
-  const own = channels.flatMap((one) => listOwn(one, target));
-  // The durable for replays is named after its group, so it stays in use when `durableName` changes.
-  const nameable = own.filter(({ subject }) => channel !== undefined || replayedSubject(subject) === undefined);
-  const selected = durable === undefined ? own : nameable.filter((one) => listDurableNames(one).includes(durable));
-  const isOfPackage = control !== undefined || own.some(({ consumer }) => consumer?.isForeign === false);
-  const durables: SubscriptionDetails[] = [];
+
+  const { durables: selected, inScope, outOfScope, warnings } = selectDurables(channels, wanted, control !== undefined);
   const keptReplays: SubscriptionDetails[] = [];
+  for (const info of channels) {
+    const onChannel = info.subscriptions.filter((subscription) => selected.includes(subscription));
+    if (channel === undefined && onChannel.length > 0 && (await hasReplays(session, info)))
+      keptReplays.push(...onChannel);
+  }
+  const durables = selected.filter((durable) => !keptReplays.includes(durable));
+
+  if (durables.length === 0 && !hasRecords) throw nothingToForget(wanted, channels, keptReplays, warnings);
+  assertOffline(service, inScope);
+  await assertNotPaused(control, session, wanted, durables);
+
+  return { durables, keptReplays, outOfScope, ofOtherServices: listNameClashes(channels, target), warnings };
+}
+
+/**
+ * Selects the service's durables in the scope of `forget`. Another program's consumer may have the service's name. If it
+ * reads more than a handler would, it is selected only if no service of this package has that name.
+ * @throws AdminError if `durable` matches several durables on a channel
+ */
+export function selectDurables(channels: readonly ChannelInfo[], scope: Scope, hasControlChannel: boolean): Selection {
+  const own = channels.flatMap((channel) => listOwn(channel, scope.target));
+  const inScope = own.filter((subscription) => isInScope(subscription, scope));
+  const usesPackage = hasControlChannel || own.some(({ consumer }) => consumer?.isForeign === false);
+  const durables: SubscriptionDetails[] = [];
   const warnings: string[] = [];
-  for (const one of channels) {
-    const found = one.subscriptions.filter((candidate) => candidate.isDurable && selected.includes(candidate));
-    if (durable !== undefined && found.length > 1) throw toAmbiguousError(durable, one, found);
-    const isKept = found.length > 0 && channel === undefined && (await hasReplays(session, one));
-    for (const candidate of found) {
+  for (const channel of channels) {
+    const candidates = channel.subscriptions.filter((candidate) => candidate.isDurable && inScope.includes(candidate));
+    if (scope.durable !== undefined) assertUnambiguous(scope.durable, channel, candidates);
+    for (const candidate of candidates) {
       const { consumer } = candidate;
-      // No handler reads several subjects or a view with one consumer, so such a consumer only shares the name.
-      const isOutOfScope = channel === undefined ? one.isView === true : consumer?.subjects.length !== 1;
-      if (consumer?.isForeign === true && isOutOfScope && (isOfPackage || channel !== undefined)) {
-        warnings.push(describeForeignConsumer(consumer, isOfPackage));
-        if (isOfPackage) continue;
+      if (consumer?.isForeign !== true || readsLikeHandler(consumer, channel, scope)) durables.push(candidate);
+      else if (usesPackage) warnings.push(describeForeignConsumer(consumer, { isKept: true }));
+      else {
+        durables.push(candidate);
+        if (scope.channel !== undefined) warnings.push(describeForeignConsumer(consumer, { isKept: false }));
       }
-      (isKept ? keptReplays : durables).push(candidate);
     }
   }
-  if (durables.length === 0 && !hasRecords)
-    throw warnings.length > 0
-      ? new AdminError('STAN_REJECTED', `nothing was changed: ${warnings.join('; ')}`)
-      : nothingToForget(wanted, channels, keptReplays);
-  assertOffline(service, selected);
-  await assertNotPaused(control, session, wanted, durables);
-  // A replay durable outlives a service that was renamed or retired.
-  const ofOtherServices = channels
-    .flatMap(({ subject, subscriptions }) => (replayedSubject(subject) === undefined ? subscriptions : []))
-    .filter((one) => target.groups.includes(getServiceName(one)))
-    .filter((one) => !target.includes(getServiceName(one), one.pattern ?? one.subject));
-  return { durables, keptReplays, unselected: own.filter((one) => !selected.includes(one)), ofOtherServices, warnings };
+  return { durables, inScope, outOfScope: own.filter((subscription) => !inScope.includes(subscription)), warnings };
+}
+
+function isInScope(subscription: SubscriptionDetails, { channel, durable }: Scope): boolean {
+  if (durable === undefined) return true;
+  // The durable for replays is named after its group, so it stays in use when `durableName` changes.
+  if (channel === undefined && replayedSubject(subscription.subject) !== undefined) return false;
+  return listDurableNames(subscription).includes(durable);
+}
+
+/** No handler reads a view, or several subjects with one consumer. The subjects matter only if a channel is named. */
+function readsLikeHandler({ subjects }: ConsumerDetails, { isView }: ChannelInfo, scope: Scope): boolean {
+  return scope.channel === undefined ? isView !== true : subjects.length === 1;
 }
 
 /** No service claims the name of a view, so the subjects of the consumer show whether it belongs to another service. */
@@ -237,7 +261,7 @@ function listOwn(channel: ChannelInfo, target: Target): SubscriptionDetails[] {
   );
 }
 
-function describeForeignConsumer(consumer: ConsumerDetails, isKept: boolean): string {
+function describeForeignConsumer(consumer: ConsumerDetails, { isKept }: { readonly isKept: boolean }): string {
   const subjects = listed(consumer.subjects.map((subject) => `"${subject}"`));
   const result = isKept
     ? `is kept; if that program is retired, run "${removeConsumerCommand(consumer)}"`
@@ -245,16 +269,25 @@ function describeForeignConsumer(consumer: ConsumerDetails, isKept: boolean): st
   return `the consumer "${consumer.name}" of another program, which reads ${subjects}, ${result}`;
 }
 
-function toAmbiguousError(name: string, channel: ChannelInfo, found: readonly SubscriptionDetails[]): AdminError {
+function assertUnambiguous(name: string, channel: ChannelInfo, found: readonly SubscriptionDetails[]): void {
+  if (found.length <= 1) return;
   const choices = found.flatMap((one) => {
     const unique = findUniqueName(one, channel);
     if (unique !== undefined) return `name "${unique}"`;
     return one.consumer === undefined ? [] : `run "${removeConsumerCommand(one.consumer)}"`;
   });
-  return new AdminError(
+  throw new AdminError(
     'STAN_REJECTED',
     `"${name}" matches ${found.length} durables on "${channel.subject}": ${choices.join(', or ')}; nothing was changed`,
   );
+}
+
+/** Ignores replay durables, which outlive a service that was renamed or retired. */
+function listNameClashes(channels: readonly ChannelInfo[], target: Target): SubscriptionDetails[] {
+  return channels
+    .flatMap(({ subject, subscriptions }) => (replayedSubject(subject) === undefined ? subscriptions : []))
+    .filter((other) => target.groups.includes(getServiceName(other)))
+    .filter((other) => !target.includes(getServiceName(other), other.pattern ?? other.subject));
 }
 
 function assertShown(service: string, plan: RemovalPlan, shown: RemovalPlan): void {
@@ -272,7 +305,9 @@ function getIdentity(durable: SubscriptionDetails): string {
 }
 
 /** A durable on a stream that is down would survive, and the service would skip the events before its position. */
-async function readAllChannels(source: ChannelSource, service: string): Promise<ChannelInfo[]> {
+async function findChannels(source: ChannelSource, { service, channel }: Wanted): Promise<ChannelInfo[]> {
+  if (channel !== undefined)
+    return [(await findListedChannel(source, channel)) ?? (await requireChannel(source, channel))];
   const unavailable: string[] = [];
   const channels = await readChannels(source, (what) => unavailable.push(what));
   if (unavailable.length === 0) return channels;
@@ -294,7 +329,9 @@ function nothingToForget(
   { service, channel, durable, target }: Wanted,
   [first]: readonly ChannelInfo[],
   [kept]: readonly SubscriptionDetails[],
+  warnings: readonly string[],
 ): AdminError {
+  if (warnings.length > 0) return new AdminError('STAN_REJECTED', `nothing was changed: ${warnings.join('; ')}`);
   if (kept !== undefined)
     return new AdminError('STAN_NOT_FOUND', `"${service}" is already forgotten: ${describeKeptReplay(kept.subject)}`);
   const [pattern] =

@@ -76,6 +76,12 @@ describe('the selection of forget', () => {
     expect(removed).toHaveLength(2 - keptReplays.length);
   });
 
+  it('is made only once if there is no confirmation', async () => {
+    const { run, read } = createFixture({ subscriptions: [paid, durable(replay)], messages: { [replay]: deadLetter } });
+    await run();
+    expect(read).toEqual([replay]);
+  });
+
   it("reads neither an empty channel nor another service's replays", async () => {
     const subscriptions = [durable(replay), instance];
     const { run, read } = createFixture({ subscriptions, messages: { 'billing:dead.replay': deadLetter } });
