@@ -39,16 +39,26 @@ export async function selectOwnCopies(
  * subscriber creates it. A server without events is recognized only by the host and address with which its copy began.
  */
 export function findSourceIds(stan: Source, channels: Channels, copies: readonly CopiedStream[]): Set<string> {
-  const isUnused = [...channels.values()].every(({ last_seq: last }) => last === 0);
-  const address = hashAddress(stan);
-  const ids = new Set<string>();
-  for (const { cluster, channel, sourceId } of copies) {
-    if (cluster !== stan.clusterId || sourceId === undefined || (channels.size > 0 && !channels.has(channel))) continue;
-    if (isUnused ? sourceId.startsWith(address) : channels.get(channel)?.last_seq !== 0) ids.add(sourceId);
-  }
-  // A forwarded port may have led to several systems.
-  return isUnused && ids.size > 1 ? new Set() : ids;
+  const ofCluster = copies.filter(({ cluster }) => cluster === stan.clusterId);
+  const hasNoChannels = channels.size === 0;
+  if (hasNoChannels) return findIdByAddress(stan, ofCluster);
+
+  const ofChannels = ofCluster.filter(({ channel }) => channels.has(channel));
+  const hasOnlyUnusedChannels = [...channels.values()].every(({ last_seq: last }) => last === 0);
+  if (hasOnlyUnusedChannels) return findIdByAddress(stan, ofChannels);
+
+  const ofUsedChannels = ofChannels.filter(({ channel }) => channels.get(channel)?.last_seq !== 0);
+  return new Set(listIds(ofUsedChannels));
 }
+
+function findIdByAddress(stan: Source, copies: readonly CopiedStream[]): Set<string> {
+  const address = hashAddress(stan);
+  const ids = new Set(listIds(copies).filter((id) => id.startsWith(address)));
+  // A forwarded port may have led to several systems.
+  return ids.size > 1 ? new Set() : ids;
+}
+
+const listIds = (copies: readonly CopiedStream[]): string[] => copies.flatMap(({ sourceId }) => sourceId ?? []);
 
 /** Includes the host, since a name such as `localhost` depends on it, and omits credentials. */
 function hashAddress({ servers }: Source): string {
