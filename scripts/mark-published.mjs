@@ -11,8 +11,13 @@ const passage = /\n<!-- unpublished:start( install)? -->\n.*?<!-- unpublished:en
 const manual = readdirSync(join(root, 'docs'), { recursive: true }).filter((page) => page.endsWith('.md'));
 
 for (const page of ['README.md', ...manual.map((path) => join('docs', path))]) {
-  const text = readFileSync(join(root, page), 'utf8');
+  const text = readFileSync(join(root, page), 'utf8').replaceAll('\r\n', '\n');
   const published = text.replaceAll(passage, (_, isInstall) => (isInstall ? install : ''));
+  if (/unpublished:(start|end)/.test(published)) {
+    console.error(`${page} was not updated: each "unpublished" marker needs its own line and a matching start or end`);
+    process.exitCode = 1;
+    continue;
+  }
   if (published === text) continue;
   writeFileSync(join(root, page), published);
   console.log(`updated ${page}`);

@@ -16,7 +16,7 @@ function markPublished(version: string, readme = readFileSync(join(root, 'README
     cpSync(join(root, path), join(cwd, path), { recursive: true });
   writeFileSync(join(cwd, 'README.md'), readme);
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ name: 'nestjs-stan', version }));
-  execFileSync(process.execPath, ['scripts/mark-published.mjs'], { cwd });
+  execFileSync(process.execPath, ['scripts/mark-published.mjs'], { cwd, stdio: 'pipe' });
   const pages = readdirSync(cwd, { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.md'));
   return new Map(pages.map((page) => [page, readFileSync(join(cwd, page), 'utf8')]));
 }
@@ -33,6 +33,16 @@ describe('the script for the first publish', () => {
     expect(pages.get('README.md')).toBe(
       `Before\n\n\`\`\`bash\nnpm i ${wanted} class-validator class-transformer\n\`\`\`\n\nBetween\n`,
     );
+  });
+
+  it('removes a passage from a page with Windows line endings', () => {
+    const lines = ['Before', '', '<!-- unpublished:start -->', 'Pack it.', '<!-- unpublished:end -->', '', 'After', ''];
+
+    expect(markPublished('1.0.0', lines.join('\r\n')).get('README.md')).toBe('Before\n\nAfter\n');
+  });
+
+  it('fails and names the page if a passage has no end', () => {
+    expect(() => markPublished('1.0.0', 'Before\n\n<!-- unpublished:start -->\n')).toThrow('README.md was not updated');
   });
 
   it('leaves no marker and no path of a tarball in the README or the manual', () => {
