@@ -5,6 +5,7 @@ import { connect, createServer } from 'node:net';
 import type { Server } from 'node:net';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
+import { BrokerStartError } from '../../base/errors.js';
 import { clearTimeout, setTimeout } from '../../base/real-timers.js';
 import { StoreLockedError } from './store-locked.error.js';
 
@@ -14,8 +15,10 @@ const attempts = 40;
 const maxPauseMs = 50;
 /** How long to wait for the holder's name. A holder that is busy or frozen keeps the lock. */
 const replyTimeoutMs = 300;
-/** The path of a socket may have about 100 bytes. A longer directory is reached through a file descriptor. */
+/** The path of a socket may have about 100 bytes. Linux reaches a longer directory through a file descriptor. */
 const maxPathBytes = 50;
+/** macOS and the BSDs cannot, so the socket's name is shortened. The longest directory leaves five digits of the token. */
+const bsdLimits = { socketBytes: 103, directoryBytes: 85 };
 
 /**
  * Lets only one broker use a directory. Each broker listens on its own socket in there, and gets the lock if no other one
@@ -68,6 +71,7 @@ class LockLocation {
     private readonly handle: FileHandle | undefined,
     /** False on Windows, where a pipe has a name but no file. */
     readonly hasFiles: boolean,
+    readonly maxNameBytes = Infinity,
   ) {}
 
   static async of(directory: string): Promise<LockLocation> {
@@ -76,9 +80,16 @@ class LockLocation {
       const name = createHash('sha256').update(real.toLowerCase()).digest('hex').slice(0, 32);
       return new LockLocation(`\\\\.\\pipe\\nestjs-stan-${name}-`, undefined, false);
     }
-    if (process.platform !== 'linux' || Buffer.byteLength(real) <= maxPathBytes) {
-      return new LockLocation(real, undefined, true);
+    const bytes = Buffer.byteLength(real);
+    if (/darwin|bsd/.test(process.platform)) {
+      if (bytes > bsdLimits.directoryBytes) {
+        throw new BrokerStartError(
+          `the store's directory "${real}" cannot be locked: its path has ${bytes} bytes, and the limit on this system is ${bsdLimits.directoryBytes}; use a shorter path`,
+        );
+      }
+      return new LockLocation(real, undefined, true, bsdLimits.socketBytes - bytes - '/'.length);
     }
+    if (process.platform !== 'linux' || bytes <= maxPathBytes) return new LockLocation(real, undefined, true);
     const handle = await open(real, 'r');
     return new LockLocation(`/proc/self/fd/${handle.fd}`, handle, true);
   }
@@ -108,7 +119,7 @@ class Claim {
   }
 
   get name(): string {
-    return this.location.hasFiles ? `${lockName}.${this.token}` : lockName;
+    return this.location.hasFiles ? `${lockName}.${this.token}`.slice(0, this.location.maxNameBytes) : lockName;
   }
 
   /** The socket is renamed only once it listens; earlier, it would be mistaken for that of a killed process. */
@@ -117,7 +128,7 @@ class Claim {
       await listen(this.server, this.location.path(this.name));
       return;
     }
-    const draft = this.location.path(`draft.${this.token}`);
+    const draft = this.location.path(`draft.${this.token}`.slice(0, this.location.maxNameBytes));
     await listen(this.server, draft);
     await rename(draft, this.location.path(this.name));
   }
