@@ -75,7 +75,8 @@ contract('shutdown', (t) => {
       return { started, mayEnd, module: { controllers: [handler], providers: [provider] } };
     };
 
-    it('in a microservice stopped by a signal', async () => {
+    it('in a microservice stopped by a signal', async ({ skip }) => {
+      skip(process.platform === 'win32', 'Windows has no SIGUSR2');
       const subject = fresh('orders');
       const { started, mayEnd, module } = createService(subject);
       const { app } = await t.app({ ...module, configure: (made) => made.enableShutdownHooks(['SIGUSR2']) });

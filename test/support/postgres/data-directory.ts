@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
+import { chmod, cp, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -40,7 +40,8 @@ async function make(wanted: string): Promise<void> {
   await rm(folder, { recursive: true, force: true });
 }
 
-/** Unlike `fs.cp()`, this preserves the owner, which Postgres checks. */
+/** Unlike `fs.cp()`, `cp -a` preserves the owner, which Postgres checks except on Windows. */
 async function copy(from: string, to: string): Promise<void> {
-  await run('cp', ['-a', from, to]);
+  if (process.platform === 'win32') await cp(from, to, { recursive: true });
+  else await run('cp', ['-a', from, to]);
 }

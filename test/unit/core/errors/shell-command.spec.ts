@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import { shellQuote, formatShellCommand, formatShellOption } from '../../../../lib/core/errors/shell-command.js';
 
-it('quotes a name so that a shell reads it literally', () => {
+it.skipIf(process.platform === 'win32')('quotes a name so that a POSIX shell reads it literally', () => {
   const names = ['orders', 'ticket:created', 'заказы', 'two words', "it's", '$HOME', 'a;b', '*', 'a\\b', '"'];
   const read = execFileSync('sh', ['-c', `printf '%s\\n' ${names.map(shellQuote).join(' ')}`], { encoding: 'utf8' });
   expect(read.split('\n').slice(0, -1)).toEqual(names);

@@ -9,7 +9,8 @@ const servers = ['tls://127.0.0.1:4222'];
 const read = ({ cert, key }: Certificate) => ({ cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') });
 
 describe('withTlsFiles', () => {
-  it('keeps the previous certificate until both renewed files are in place', async () => {
+  it('keeps the previous certificate until both renewed files are in place', async ({ skip }) => {
+    skip(process.platform === 'win32', 'Windows has no openssl');
     const [files, renewed] = [makeCertificate(), makeCertificate()];
     const first = read(files);
     const tls = withTlsFiles(servers, { certFile: files.cert, keyFile: files.key });
