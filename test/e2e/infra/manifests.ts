@@ -44,7 +44,9 @@ export function getContainer(name: string): Container {
 
 /** A service of `infra/docker-compose.yml`. */
 export interface ComposeService {
-  readonly image: string;
+  readonly image?: string;
+  readonly build?: object;
+  readonly healthcheck?: { readonly test: readonly string[] };
   readonly command?: string | readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
   readonly stop_grace_period?: string;
