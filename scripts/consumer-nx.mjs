@@ -1,6 +1,7 @@
 // The recipe of docs/start/nx.md, as test-consumers.mjs applies it to test/consumers/nest11-nx.
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { parsePageDockerfile, replayDockerfile } from './replay-dockerfile.mjs';
 
 const page = readFileSync(join(import.meta.dirname, '..', 'docs', 'start', 'nx.md'), 'utf8');
 
@@ -18,12 +19,13 @@ export function applyNxRecipe(workspace, tarball) {
   return vendored;
 }
 
-/** Does the `COPY` of the Dockerfile's last stage, since no Docker is needed for that. Returns its `RUN` and `CMD`. */
-export function copyNxBundle(workspace, image) {
-  const [, source, install] = find(/^COPY --from=build \/repo\/(\S+) \.\nRUN (.+)$/m);
-  mkdirSync(image);
-  cpSync(join(workspace, source), image, { recursive: true });
-  return { install: install.split(' '), command: JSON.parse(find(/^CMD (.+)$/m)[1]) };
+/**
+ * Replays the page's Dockerfile.
+ * @param {string} workspace
+ * @param {string} folder - gets the stages
+ */
+export function buildNxImage(workspace, folder) {
+  return replayDockerfile({ ...parsePageDockerfile(page), context: workspace, folder });
 }
 
 function find(pattern) {

@@ -5,14 +5,15 @@ import { join } from 'node:path';
 import type { Probe } from 'kubernetes-types/core/v1.js';
 import { describe, expect, it } from 'vitest';
 import { services } from '../../../sample-app/service/service-environment.js';
-import { cleanUpAfterTest, showWhenTestFails } from '../../support/cleanup.js';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { freePort } from '../../support/free-port.js';
 import { findRealServer } from '../../support/real-server.js';
-import { eventually, withDeadline } from '../../support/wait.js';
+import { eventually } from '../../support/wait.js';
 import { usePostgres } from '../sample-app/database.js';
 import { createServiceDatabases } from '../../../sample-app/playground/shop/service-databases.js';
 import { startInfraCluster } from './jetstream-cluster.js';
 import { getContainer, readCompose } from './manifests.js';
+import { startProcess, startServer } from './processes.js';
 
 const project = join(import.meta.dirname, '../../..');
 const serverProgram = findRealServer();
@@ -154,52 +155,8 @@ describe.skipIf(!serverProgram)('the command lines of infra/, on the real server
   });
 });
 
-interface Started {
-  kill(signal: NodeJS.Signals): void;
-  /** Its exit code or signal. Fails after the Kubernetes grace period. */
-  ended(): Promise<number | NodeJS.Signals | null>;
-}
-
-function start(program: string, args: readonly string[], environment: NodeJS.ProcessEnv = {}): Started {
-  const child = spawn(program, args, {
-    cwd: project,
-    env: { ...process.env, ...environment },
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr])
-    stream.setEncoding('utf8').on('data', (text: string) => (output += text));
-  const exit = new Promise<number | NodeJS.Signals | null>((resolve) => {
-    child.once('close', (code, signal) => resolve(signal ?? code));
-  });
-  cleanUpAfterTest(() => child.kill('SIGKILL'));
-  showWhenTestFails(() => `--- ${program} ${args.join(' ')}\n${output}`);
-  return {
-    kill: (signal) => void child.kill(signal),
-    ended: () => withDeadline(exit, { what: `${args.join(' ')} to exit`, timeoutMs: 30_000 }),
-  };
-}
-
-/** Starts the real server with these arguments, on free ports and in a temporary folder. */
-async function startServer(args: readonly string[], others: Readonly<Record<string, string>> = {}) {
-  const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-infra-'));
-  cleanUpAfterTest(() => rm(folder, { recursive: true, force: true }));
-  const [port, monitoringPort] = [await freePort(), await freePort()];
-  const own: Readonly<Record<string, string>> = {
-    '-p': `${port}`,
-    '-m': `${monitoringPort}`,
-    '--dir': join(folder, 'stan'),
-    '--cluster_log_path': join(folder, 'raft'),
-    ...others,
-  };
-  const local = args.map((word, index) => own[args[index - 1] ?? ''] ?? word);
-  const server = start(serverProgram ?? '', [...local, '-a', '127.0.0.1']);
-  const ask = async (page: string): Promise<unknown> => {
-    const response = await fetch(`http://127.0.0.1:${monitoringPort}/streaming/${page}`);
-    return response.json();
-  };
-  await eventually(() => ask('serverz'), { what: 'the server to be ready' });
-  return { ...server, ask, monitoringPort, url: `nats://127.0.0.1:${port}` };
+function start(program: string, args: readonly string[], environment: NodeJS.ProcessEnv) {
+  return startProcess(program, args, { cwd: project, env: { ...process.env, ...environment } });
 }
 
 /** Runs an exec probe as the kubelet would, against the port of this machine. */
