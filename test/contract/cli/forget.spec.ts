@@ -53,6 +53,13 @@ contractByGroup('nestjs-stan forget', (t, { getGroup }) => {
     await other.close();
   });
 
+  it('removes the durables of several subjects in one call', async () => {
+    const service = await startService(durableQueue);
+    await service.close();
+    expect(await forget(t, [service.name, '--yes'])).toMatchObject({ code: 0 });
+    expect(await service.durables()).toEqual([]);
+  });
+
   it('does not rerun old replays, and drops pending dead-letter requests', async () => {
     const [name, subject] = [fresh('mails'), fresh('placed')];
     const runs: number[] = [];
