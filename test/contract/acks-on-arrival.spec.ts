@@ -54,6 +54,20 @@ contract('a busy handler that acks on arrival', (t) => {
     expect([handled, handledByNext.toSorted()]).toEqual([upTo(4), [4, 5, 6, 7]]);
   });
 
+  it.each([
+    ['a durable group', { ackMode: 'onArrival', ...durableQueue('mails') }],
+    ['no durable', { ackMode: 'onDelivery' }],
+  ] as const)('with %s, resumes while the runs from before the pause continue', async (_, options) => {
+    const { subject, server, handled, mayEnd, emit } = await startBusyApp({ ...options, concurrency: 8 });
+    const paused = server.pause({ subject });
+    await emit([4]);
+    await t.pass(100);
+    await Promise.all([paused, server.resume({ subject })]);
+    await t.eventually(() => expect(server.load()[0].running).toBe(5));
+    mayEnd.open();
+    await t.eventually(() => expect(handled.toSorted()).toEqual(upTo(5)));
+  });
+
   it('without a queue group, takes no further events during a drain', async () => {
     const { server, handled, mayEnd, emit } = await startBusyApp({ ackMode: 'onArrival', durableName: 'mails' });
     const closed = server.close();

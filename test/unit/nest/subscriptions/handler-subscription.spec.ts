@@ -127,8 +127,32 @@ it.each([
   expect(resizeWindow.mock.calls.flat()).toEqual(sizes);
 });
 
+it.each([
+  ['onArrival', true],
+  ['afterHandler', false],
+])('with %s, a shutdown closes the subscription while other closes are pending: %s', async (ackMode, isClosed) => {
+  const { subscription, open } = await createSubscription({ ackMode });
+  await subscription.stop();
+  void subscription.closeWhenAcked(() => new Promise(() => undefined));
+  await settled();
+  expect(open.closed).toBe(isClosed);
+});
+
 describe('a resume', () => {
   const rejection = new SubscribeFailedError('ticket', 'no permission');
+
+  it.each([
+    ['has not yet closed', () => undefined],
+    ['has closed', settled],
+  ])('with onArrival, subscribes during a run if the pause %s the subscription', async (_, wait) => {
+    const { subscription, driver, deliver } = await createSubscription({ ackMode: 'onArrival' });
+    await deliver();
+    void subscription.setPaused(true);
+    await wait();
+    await subscription.setPaused(false);
+    await settled();
+    expect(driver.subscriptions.map(({ closed }) => closed)).toEqual([true, false]);
+  });
 
   it('releases the callers that wait for the pause', async () => {
     const { subscription, deliver } = await createSubscription();
