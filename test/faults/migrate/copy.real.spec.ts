@@ -148,7 +148,7 @@ describe('copying a channel', () => {
     await driver.close();
   });
 
-  it('before "open", verify counts an absent copy as dropped only if its event has reached max_age', async () => {
+  it('before "open", verify counts an absent copy as dropped only if its event has reached max_age on STAN', async () => {
     const migration = await MigrationFixture.start('real', { args: ['-ma', '1h'] });
     const channel = fresh('ticket:created');
     const driver = await migration.stanDriver(fresh('publisher'));
@@ -166,6 +166,12 @@ describe('copying a channel', () => {
       });
     expect(await verifyLater(0)).toMatchObject([{ equal: 3, missing: [1, 2], droppedCount: 0 }]);
     expect(await verifyLater(3_600_000)).toMatchObject([{ equal: 3, missing: [], droppedCount: 2 }]);
+    // STAN still needs events that only the stream's shorter limit has dropped.
+    await migration.run(async ({ jetstream }) => {
+      const { config } = await jetstream.request(`STREAM.INFO.${toStreamName(channel)}`);
+      await jetstream.request(`STREAM.UPDATE.${config.name}`, { ...config, max_age: config.max_age / 2 });
+    });
+    expect(await verifyLater(1_800_000)).toMatchObject([{ equal: 3, missing: [1, 2], droppedCount: 0 }]);
     await driver.close();
   });
 
