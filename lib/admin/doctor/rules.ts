@@ -387,7 +387,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
       if (isLeftover(snapshot, subscription)) return describeLeftover(snapshot, subscription, channel);
       const finding = 'it is offline, with no events to handle yet';
       if (listSiblings(subscription, channel).some(({ isOffline }) => !isOffline))
-        return { title: 'Unused durable', finding, remedy: adviseOnOffline(snapshot, subscription, channel) };
+        return { title: 'Offline durable', finding, remedy: adviseOnOffline(snapshot, subscription, channel) };
       return { finding, remedy: 'start the service, unless it is retired or now uses another queue group or durable' };
     }),
   },

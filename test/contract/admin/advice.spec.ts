@@ -73,7 +73,7 @@ contract(
       const orders = await createOrders(t);
       await (await orders.start()).close();
       await orders.start({ durableName: 'restored' });
-      await orders.follow('stopped', { title: 'Unused durable' });
+      await orders.follow('stopped', { title: 'Offline durable' });
       await orders.expectEachEventOnce();
       await orders.expectHandled('last');
     });
