@@ -12,6 +12,7 @@ export const javascriptSuite = {
     const source = clonedSources('stan.js', suiteDir, 'the npm package has no tests');
     const folder = freshCopy('stan.js', source);
     letServersTakeTheirTime(join(folder, 'test', 'support', 'stan_server_control.js'));
+    patchSubscribeTimeout(join(folder, 'test', 'basics.js'));
     const flags = ['--no-audit', '--no-fund', '--prefer-offline', '--loglevel=error'];
     run('npm', ['install', '--omit=dev', ...flags], { cwd: folder });
     run('npm', ['install', '--no-save', ...flags, ...runner], { cwd: folder });
@@ -44,4 +45,12 @@ function letServersTakeTheirTime(file) {
   const givesUp = /^ *finish\(new Error\('Problem connecting to server on port: .*$/m;
   if (!givesUp.test(text)) throw new Error(`${file} is not as expected: nothing that gives up at the first try`);
   writeFileSync(file, text.replace(givesUp, ''));
+}
+
+/** The test expects no reply to a request that it sends right after SIGTERM, but either server may still send one. */
+function patchSubscribeTimeout(file) {
+  const text = readFileSync(file, 'utf8');
+  const kill = /(it\('subscribe emits timeout'.*?)server\.kill\(\)/s;
+  if (!kill.test(text)) throw new Error(`${file} is not as expected: "subscribe emits timeout" kills no server`);
+  writeFileSync(file, text.replace(kill, "$1server.kill('SIGKILL')"));
 }
