@@ -1,3 +1,4 @@
+import { isProbe } from '../../../lib/stan-monitoring/monitored-channels.js';
 import { startJetStreamCluster, startJetStreamSingle } from '../../support/jetstream-topologies.js';
 import type { BrokerMonitor } from '../../support/monitoring.js';
 import { createStanMonitor } from '../../support/monitoring.js';
@@ -186,13 +187,14 @@ export class Testbed {
     });
   }
 
-  private async checkDrained(): Promise<boolean> {
+  private async checkDrained(): Promise<void> {
     this.leader = await this.topology.leader();
     const at = Date.now();
     const channel = await this.facts.channel(subject);
-    // JetStream keeps the ephemeral consumer of a killed process for a while, but nothing reads from it.
+    // JetStream keeps the ephemeral consumer of a killed process for a while, but nothing reads from it. STAN keeps
+    // a probe until its session ends if a partition has dropped the close request.
     const subscriptions = (channel?.subscriptions ?? []).filter(
-      (subscription) => subscription.is_durable || !subscription.is_offline,
+      (subscription) => subscription.is_durable || !(subscription.is_offline || isProbe(subscription)),
     );
     const group = subscriptions.filter(({ queue_name }) => queue_name);
     const ofOne = subscriptions.filter(({ queue_name }) => !queue_name);
@@ -203,8 +205,8 @@ export class Testbed {
       ofOne.every(({ last_sent }) => upToDate(last_sent)) &&
       upToDate(groupSent) &&
       subscriptions.every(({ pending_count }) => pending_count === 0);
-    if (drained) this.record({ type: 'drained' }, at);
-    return drained;
+    if (!drained) throw new Error(`the server reports ${JSON.stringify(channel)}`);
+    this.record({ type: 'drained' }, at);
   }
 
   private async recordServer(state: 'kept' | 'lost', entrance: RealServer): Promise<void> {
