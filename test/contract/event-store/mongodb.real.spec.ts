@@ -238,10 +238,10 @@ describeWithMongo('MongoEventStore', () => {
     expect(await store.transactionLimit()).toEqual({ ...limit, ms: 1_000 });
     const effects = await client.db('shop').createCollection('effects');
     const outcome = store.transaction(async (session) => {
-      for (;;) {
-        await effects.insertOne({}, { session });
-        await quietFor(100);
-      }
+      await effects.insertOne({}, { session });
+      // An operation that is running at the abort fails with MongoDB's own error instead.
+      await eventually(async () => (await client.db().admin().serverStatus()).transactions.currentOpen === 0);
+      await effects.insertOne({}, { session });
     });
     await expect(outcome).rejects.toMatchObject({ code: 'STAN_TRANSACTION_TIMEOUT', ...limit });
   });
