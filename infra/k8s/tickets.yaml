@@ -47,7 +47,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: tickets
-          image: nestjs-stan-sample:1.0.0
+          image: nestjs-stan-sample:1.0.1
           args: [dist/sample-app/tickets/main.js]
           env:
             - name: NATS_CLIENT_ID
