@@ -22,6 +22,11 @@ export type ScriptedReply = { readonly [key: string]: unknown } | { readonly sta
  */
 export class ScriptedNats {
   readonly publishes: ScriptedPublish[] = [];
+  /** A client pings to flush, so this counts its round trips. */
+  pings = 0;
+  /** Replies to a message trace. By default no subject is mapped. */
+  onTrace = (_subject: string, inbox: string): void =>
+    this.send(inbox, { data: '{"events":[{"type":"in","kind":0}]}' });
   private readonly server = createServer((socket) => this.accept(socket));
   private readonly subscriptions = new Map<Socket, Map<string, string>>();
 
@@ -97,8 +102,10 @@ export class ScriptedNats {
     const end = text.indexOf('\r\n');
     if (end < 0) return 0;
     const [verb = '', ...words] = text.slice(0, end).split(' ');
-    if (verb === 'PING') socket.write('PONG\r\n');
-    else if (verb === 'SUB') this.subscriptions.get(socket)?.set(words.at(-1) ?? '', words[0] ?? '');
+    if (verb === 'PING') {
+      this.pings += 1;
+      socket.write('PONG\r\n');
+    } else if (verb === 'SUB') this.subscriptions.get(socket)?.set(words.at(-1) ?? '', words[0] ?? '');
     else if (verb === 'UNSUB') this.subscriptions.get(socket)?.delete(words[0] ?? '');
     else if (verb === 'PUB' || verb === 'HPUB') {
       const size = Number(words.at(-1));
@@ -118,10 +125,9 @@ export class ScriptedNats {
   }
 
   private take(publish: ScriptedPublish): void {
-    // No script maps subjects.
     const traceInbox = /Nats-Trace-Dest: (\S+)/.exec(publish.headers)?.[1];
     if (traceInbox !== undefined) {
-      this.send(traceInbox, { data: '{"events":[{"type":"in","kind":0}]}' });
+      this.onTrace(publish.subject, traceInbox);
       return;
     }
     this.publishes.push(publish);

@@ -5,3 +5,10 @@ export function isOlder(server: string, [major, minor]: ServerVersion): boolean 
   const [serverMajor = 0, serverMinor = 0] = server.split('.').map(Number);
   return serverMajor < major || (serverMajor === major && serverMinor < minor);
 }
+
+/** Whether later traffic of a connection can overwrite the destination of its message trace [JS-PUB-6]. */
+export function mayMisdirectTraces(server: string): boolean {
+  const [major, minor, patch = 0] = server.split('.').map((part) => Number.parseInt(part, 10));
+  if (major !== 2) return false;
+  return (minor === 11 && patch >= 15) || (minor === 12 && patch >= 6 && patch <= 11) || (minor === 14 && patch <= 2);
+}
