@@ -34,7 +34,7 @@ const fewEvents = 1_000;
  */
 export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<number> {
   const stop = createStopSignal(io);
-  return connectEndpoints(flags, async (endpoints) => {
+  return connectEndpoints(flags, io, async (endpoints) => {
     const streams = await checkPreflight(endpoints, flags, io);
     stop.throwIfAborted();
     const interrupted = new AbortController();

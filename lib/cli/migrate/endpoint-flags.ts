@@ -1,4 +1,5 @@
 import { listed } from '../../core/errors/describe.js';
+import { formatNumber } from '../../core/util/format.js';
 import { listUnclaimedChannels } from '../../migrate/endpoints/channel-state.js';
 import { withEndpoints } from '../../migrate/endpoints/open-endpoints.js';
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
@@ -25,7 +26,7 @@ export function withInterruptibleEndpoints<Result>(
     await warnOfSkippedCopies(endpoints, io);
     return result;
   };
-  return connectEndpoints(flags, run, createStopSignal(io));
+  return connectEndpoints(flags, io, run, createStopSignal(io));
 }
 
 async function warnOfSkippedCopies(endpoints: Endpoints, io: CliIo): Promise<void> {
@@ -43,6 +44,7 @@ async function warnOfSkippedCopies(endpoints: Endpoints, io: CliIo): Promise<voi
 /** Connects to both servers. Without `stop`, `work` has to handle stop signals itself. */
 export async function connectEndpoints<Result>(
   flags: EndpointFlags,
+  io: CliIo,
   work: (endpoints: Endpoints) => Promise<Result>,
   stop?: AbortSignal,
 ): Promise<Result> {
@@ -62,10 +64,25 @@ export async function connectEndpoints<Result>(
       toConnection: jetstream.connection,
       domain: flags.jsDomain || undefined,
       timeoutMs,
+      onTraceProgress: createTraceReporter(io),
     },
     work,
     stop,
   );
+}
+
+const progressEveryMs = 5_000;
+
+/** Prints lines instead of a bar, so that the log of a job shows them too. */
+function createTraceReporter(io: CliIo): (done: number, total: number) => void {
+  let quietSinceMs = 0;
+  return (done, total) => {
+    const nowMs = io.now().getTime();
+    if (done === 1) quietSinceMs = nowMs;
+    if (nowMs - quietSinceMs < progressEveryMs) return;
+    quietSinceMs = nowMs;
+    printMessage(io.stderr, `checking permissions: ${formatNumber(done)} of ${formatNumber(total)} subjects`);
+  };
 }
 
 /** Certificates apply to both servers; credentials apply to one. */

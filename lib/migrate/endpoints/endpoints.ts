@@ -32,6 +32,8 @@ export interface JetStreamEndpoint {
   readonly isRemote: boolean;
   /** The JetStream API requests that the driver uses too. */
   readonly api: JetStreamApi;
+  /** Reports the progress of a permission check that has to trace its subjects one at a time. */
+  readonly onTraceProgress?: ((done: number, total: number) => void) | undefined;
   /** Any other request to JetStream's API: `request('STREAM.UPDATE.name', {…})`. Rejects with a `JetStreamApiError`. */
   request<Reply>(subject: string, body?: unknown): Promise<Reply>;
 }

@@ -17,7 +17,7 @@ import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints.js'
 import { assertSameSystem } from './same-system.js';
 
 /** How to reach both servers. The URLs may contain credentials. */
-export interface EndpointOptions {
+export interface EndpointOptions extends Pick<JetStreamEndpoint, 'onTraceProgress'> {
   readonly servers: string;
   readonly cluster: string;
   /** The comma-separated monitoring URLs of all STAN servers. */
@@ -130,7 +130,7 @@ async function connect(driver: Driver): Promise<void> {
 }
 
 async function connectJetStream(
-  { to, cluster, toConnection = {}, domain, timeoutMs }: EndpointOptions,
+  { to, cluster, toConnection = {}, domain, timeoutMs, onTraceProgress }: EndpointOptions,
   stop: AbortSignal,
 ): Promise<JetStreamEndpoint> {
   const clientId = uniqueClientId('nestjs-stan-migrate');
@@ -146,7 +146,7 @@ async function connectJetStream(
   try {
     await Promise.race([opening, untilAborted(stop)]);
     stop.throwIfAborted();
-    return createJetStreamEndpoint(await opening, domain, getInboxPrefix(options));
+    return { ...createJetStreamEndpoint(await opening, domain, getInboxPrefix(options)), onTraceProgress };
   } catch (error) {
     void opening.then(closeConnection, () => undefined);
     const flags = domain === undefined ? '--to' : '--to, --js-domain';

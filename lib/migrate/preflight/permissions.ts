@@ -12,10 +12,11 @@ interface ChannelScope {
 
 /** Finds the subjects that the steps need and that the user may not publish to. */
 export async function permissionProblems(
-  { connection, api, isRemote }: JetStreamEndpoint,
+  jetstream: JetStreamEndpoint,
   steps: readonly Step[],
   { channels, consumers }: { readonly channels: readonly ChannelScope[]; readonly consumers: readonly ConsumerScope[] },
 ): Promise<PreflightFailure[]> {
+  const { api, isRemote } = jetstream;
   // A server maps the prefix of its own domain to `$JS.API` before it checks permissions.
   const inDomain = (subject: string): string => (isRemote ? subject.replace(/^\$JS\.API/, () => api.prefix) : subject);
   const wanted = steps.map((step) => ({
@@ -26,7 +27,7 @@ export async function permissionProblems(
     ].map((group) => group.map(inDomain)),
   }));
   const all = new Set(wanted.flatMap(({ groups }) => groups.flat()));
-  const forbidden = new Set(await findForbidden(connection, [...all], inDomain('$JS.API.INFO')));
+  const forbidden = new Set(await findForbidden(jetstream, [...all], inDomain('$JS.API.INFO')));
   return wanted.flatMap(({ step, groups }) => {
     const [first, ...others] = groups
       .map((group) => group.filter((subject) => forbidden.has(subject)))
