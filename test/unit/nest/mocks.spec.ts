@@ -57,8 +57,7 @@ describe('a service in a test', () => {
     showWhenTestFails(() => logger.describe('orders'));
     @Controller()
     class Orders {
-      // From 'first', the check for old events may still be reading at the close, and its timer runs for five seconds.
-      @StanEventPattern(subject, { inbox: { id: 'header' }, timeoutMs: 10_000, startAt: 'new' })
+      @StanEventPattern(subject, { inbox: { id: 'header' }, timeoutMs: 10_000 })
       placed() {
         handle();
       }
