@@ -38,8 +38,8 @@ export interface ClockTimer {
  * The real timer functions, captured at load time. Network code uses them so that a test with fake timers can still
  * publish and close its connections.
  */
-export const { queueMicrotask, setImmediate } = globalThis;
-const { clearTimeout: cancelRealTimer, setTimeout: startRealTimer } = globalThis;
+export const { queueMicrotask, setImmediate, clearTimeout: cancelRealTimer } = globalThis;
+const { setTimeout: startRealTimer } = globalThis;
 
 /** Uses the current global timers, so that a test's fake timers control retry delays and timeouts. */
 export const systemClock: Clock = {

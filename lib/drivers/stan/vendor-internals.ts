@@ -63,6 +63,8 @@ export interface StanSubscriptionObject extends Subscription {
 }
 
 export interface NatsConnection extends EventEmitter {
+  /** The timer of the NATS pings, which are separate from those of STAN. */
+  readonly pingTimer?: NodeJS.Timeout;
   /** The server's INFO; `null` before it arrives. */
   readonly info: {
     readonly max_payload?: number;

@@ -1,3 +1,4 @@
+import { mock } from 'node:test';
 import { describe, expect, it, vi } from 'vitest';
 
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
@@ -15,5 +16,17 @@ describe('under fake timers, a closed driver', () => {
     beforeClose(driver.native());
     await driver.close();
     expect(() => vi.advanceTimersByTime(60_000)).not.toThrow();
+  });
+
+  it('clears the ping timers that were set before the mock timers of node:test', async () => {
+    const { driver } = new DriverHarness((await startBroker({ clock: 'virtual' })).port, { pingIntervalMs: 1_000 });
+    await driver.connect();
+    const timers = [driver.native().pingTimer, driver.native().nc.pingTimer];
+    cleanUpAfterTest(() => timers.forEach(clearTimeout));
+    const listRunning = () => timers.map((timer) => !timer._destroyed);
+    expect(listRunning()).toEqual([true, true]);
+    mock.timers.enable({ apis: ['setTimeout'] });
+    await driver.close().finally(() => mock.timers.reset());
+    expect(listRunning()).toEqual([false, false]);
   });
 });
