@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Pool, PoolClient } from 'pg';
 import { AdminError } from '../../core/errors/admin.js';
-import { redactServerUrl } from '../../core/errors/redact.js';
+import { describeFileError, redactServerUrl } from '../../core/errors/redact.js';
 import type { StoreAdmin } from '../../core/store/store-admin.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import { fromMongo } from '../../stores/mongodb/adapters.js';
@@ -157,8 +157,12 @@ function createClient<DatabaseClient>(url: string, create: () => DatabaseClient)
   if (/@|^\/\/.*:/.test(afterAuthority) && !url.startsWith('/')) throw invalid;
   try {
     return create();
-  } catch {
-    throw invalid;
+  } catch (error) {
+    // pg reads the files of sslrootcert, sslcert and sslkey while it parses the URL.
+    const { syscall, path, message } = error as NodeJS.ErrnoException;
+    if (syscall === undefined) throw invalid;
+    const reason = path === undefined ? message : describeFileError(path, error);
+    throw new UsageError(`a TLS file in the URL of --database cannot be read: ${reason}`);
   }
 }
 

@@ -224,7 +224,9 @@ export class StallDetector {
 
   private toFailingStall(kind: HandlerStall['kind'], event: FailedEvent, forMs: number, cause: string): HandlerStall {
     const command = this.getSkipCommand(event.message);
-    const remedy = joinRemedies('fix that error', command === undefined ? 'set the option deadLetter' : skipRemedy);
+    const missing =
+      this.setup.options.deadLetter === undefined ? 'deadLetter' : 'control, so that you can skip the event';
+    const remedy = joinRemedies('fix that error', command === undefined ? `set the option ${missing}` : skipRemedy);
     return this.toStall(kind, event.message, forMs, { cause, lastError: event.failure.lastError, remedy, command });
   }
 

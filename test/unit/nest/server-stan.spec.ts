@@ -443,3 +443,11 @@ it('says that the date in startAt is invalid', () => {
     'got { time: an invalid Date }',
   );
 });
+
+it.each([
+  [{ time: '2026-01-01' }, '{ time: a Date'],
+  [{ sequence: 'last' }, '{ sequence: a whole number'],
+  [{ agoMs: '1h' }, '{ agoMs: a whole number'],
+])('names the expected type if startAt is %o', (startAt, expected) => {
+  expect(() => makeServer({ subscription: { startAt } })).toThrow(expected);
+});

@@ -47,6 +47,20 @@ describe('StallDetector', () => {
       expect(stalls.findStalls(Infinity)).toMatchObject([{ kind: 'failing', command }]);
     },
   );
+
+  it.each([
+    ['deadLetter', {}],
+    ['control', { deadLetter: { subject: 'dead' } }],
+  ])('advises the missing option %s if a server without a control channel stalls', async (missing, options) => {
+    const harness = new PipelineHarness({ ackWaitMs: 1_000, ...options });
+    for (const redeliveryCount of [0, 1, 2]) {
+      await harness.arrive(1, { redeliveryCount });
+      await harness.lastRun().fail(new Error('no database'));
+      await harness.clock.advance(1_000);
+    }
+    const remedy = expect.stringContaining(`set the option ${missing}`);
+    expect(harness.pipeline.stalls.findStalls(Infinity)).toMatchObject([{ remedy, command: undefined }]);
+  });
 });
 
 describe('in the ack mode manual, while other events are acked', () => {
