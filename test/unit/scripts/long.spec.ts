@@ -44,6 +44,15 @@ describe.skipIf(process.platform !== 'linux')('.ci/long (needs Linux)', () => {
     expect(run()).toMatchObject({ status: 1, total: '5 passed, 2 failed, 1 skipped' });
   });
 
+  it('fails a step if all of its tests were skipped, but not if some were', () => {
+    const { run } = createRepository({
+      all: String.raw`1 bash -c 'printf "skipped a\nskipped b\n" >>"$TEST_REPORT_FILE"'`,
+      some: String.raw`1 bash -c 'printf "passed a\nskipped b\n" >>"$TEST_REPORT_FILE"'`,
+    });
+    expect(run('all')).toMatchObject({ status: 1, total: '3 passed, 1 failed, 2 skipped' });
+    expect(run('some')).toMatchObject({ status: 0 });
+  });
+
   it('rejects an unknown part', () => {
     expect(createRepository({ good: '1 true' }).run('good', 'typo')).toMatchObject({ status: 2, ran: [] });
   });
