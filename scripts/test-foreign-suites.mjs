@@ -1,6 +1,6 @@
 // Runs the test suites of the official STAN clients against nats-streaming-server and against the embedded broker,
 // which is put on the PATH under that name: `node scripts/test-foreign-suites.mjs --suite-dir FOLDER`. Exits with 1 if a test
-// fails only on the embedded broker, unless foreign-suites/differences.mjs lists it.
+// passes only on the real server, unless foreign-suites/differences.mjs lists it.
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { delimiter, dirname, join, resolve } from 'node:path';
