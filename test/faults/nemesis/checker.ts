@@ -77,7 +77,9 @@ export function checkHistory(
   const completeness = checkCompleteness(resolved, runs, epochs);
   const resent = findResentRuns(runs, resendsAfterFreeze ? of('leaderResumes') : []);
   const mayBeResent = (run: Run): boolean => resent.has(run);
+  const reruns = findRerunsAfterServerFaults(runs, of('fault'));
   const checks: Check[] = [
+    { name: 'at least one publish resolves and is handled', violations: checkNotEmpty(resolved, runs) },
     { name: 'every publish that resolved is handled by every subscription', violations: completeness.violations },
     {
       name: 'a subscription without a durable skips nothing while its process lives',
@@ -88,7 +90,10 @@ export function checkHistory(
     storesOnce
       ? { name: 'an event is stored once, however often it is sent', violations: checkSingleCopies(runs) }
       : { name: 'an event that was sent once is stored once', violations: checkCopies(resolved, runs) },
-    { name: 'first deliveries come in order', violations: checkOrder(runs, mayBeResent) },
+    {
+      name: 'first deliveries come in order',
+      violations: checkOrder(runs, (run) => mayBeResent(run) || reruns.has(run)),
+    },
     {
       name: 'no process handles an event twice, in sequence or concurrently',
       violations: checkOnce(runs, mayBeResent),
@@ -113,6 +118,13 @@ export function checkHistory(
       epochs: epochs.last + 1,
     },
   };
+}
+
+/** All other checks hold for an empty history. */
+function checkNotEmpty(resolved: readonly RecordOf<'resolved'>[], runs: readonly Run[]): string[] {
+  const ids = new Set(resolved.map(({ id }) => id));
+  if (runs.some(({ id, doneAt }) => doneAt !== undefined && ids.has(id))) return [];
+  return [`the history has ${String(resolved.length)} resolved publishes and ${String(runs.length)} runs`];
 }
 
 function checkCompleteness(resolved: readonly RecordOf<'resolved'>[], runs: readonly Run[], epochs: Epochs) {
@@ -194,6 +206,33 @@ function findResentRuns(runs: readonly Run[], resumes: readonly RecordOf<'leader
   return resent;
 }
 
+/**
+ * After a restart or failover, a server resends the deliveries that it had not recorded as first deliveries. A failed event
+ * then runs again, on the same link if the consumer was already reconnecting. Each fault explains one rerun of an event.
+ */
+function findRerunsAfterServerFaults(runs: readonly Run[], faults: readonly RecordOf<'fault'>[]): Set<Run> {
+  // A single server forgets nothing while it is frozen.
+  const serverFaults = faults.filter(({ kind, targets }) => targets.includes('server') && kind !== 'server SIGSTOP');
+  const reruns = new Set<Run>();
+  for (const all of groupBy(runs, messageKey).values()) {
+    if (all.length === 1) continue;
+    for (const { kind, at, until } of serverFaults) {
+      const rerun = all.slice(1).find((run, index) => {
+        const { startedAt, failedAt } = all[index]!;
+        const mayBeForgotten = at - getReachBefore(kind) <= startedAt && startedAt <= until;
+        const followsFault = at <= run.startedAt && run.startedAt <= until + reach.after;
+        return failedAt !== undefined && mayBeForgotten && followsFault && !run.redelivered;
+      });
+      if (rerun !== undefined) reruns.add(rerun);
+    }
+  }
+  return reruns;
+}
+
+function getReachBefore(faultKind: string): number {
+  return faultKind.startsWith('restart') ? reach.beforeRestart : reach.before;
+}
+
 function checkOrder(runs: readonly Run[], mayBeResent: (run: Run) => boolean): string[] {
   const latest = new Map<string, number>();
   const violations: string[] = [];
@@ -246,8 +285,7 @@ function mayComeAgain(run: Run, again: Run, faults: readonly RecordOf<'fault'>[]
   return faults.some(({ kind, targets, at, until }) => {
     // A graceful shutdown acks everything that it has handled, so it explains no redelivery.
     if (kind === 'SIGTERM') return false;
-    const before = kind.startsWith('restart') ? reach.beforeRestart : reach.before;
-    const hidAck = at - before <= ackedAt && run.startedAt <= until + reach.after;
+    const hidAck = at - getReachBefore(kind) <= ackedAt && run.startedAt <= until + reach.after;
     const heldUp = at <= again.startedAt && again.startedAt <= until + reach.after;
     if (targets.includes('server')) return hidAck || heldUp;
     // The second run may be the older delivery, delayed by a fault.

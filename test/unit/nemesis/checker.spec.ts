@@ -17,6 +17,13 @@ describe('the nemesis checker', () => {
     expect(counts.deliveries).toMatchObject({ handled: 7, events: 2, duplicates: 1, excused: 0 });
   });
 
+  it('fails a history in which no event was both published and handled', () => {
+    const name = 'at least one publish resolves and is handled';
+    expect(new HistoryWriter().failures()).toEqual([name]);
+    expect(new HistoryWriter().published(1).restartedWithoutState().failures()).toEqual([name]);
+    expect(new HistoryWriter().add({ type: 'publish', id: 1 }).handledByAll(1).failures()).toEqual([name]);
+  });
+
   it.each(['group', 'audit'] as const)('detects an acknowledged event that was not handled (%s)', (missing) => {
     const broken = history().published(3);
     if (missing === 'audit') broken.handled(3).handled(3, { subscription: 'audit' });
@@ -97,6 +104,36 @@ describe('the nemesis checker', () => {
     expect(backwards({ redelivered: true }).failures()).toEqual([]);
     expect(backwards({ link: 1 }).failures()).toEqual([]);
     expect(backwards({}).failures()).toEqual(['first deliveries come in order']);
+  });
+
+  describe('when a failed event arrives as a first delivery again', () => {
+    const name = 'first deliveries come in order';
+    const watch = { subscription: 'watch' } as const;
+    const ran = (end: 'done' | 'failed' = 'failed') => history().handled(1, watch, end).handled(2, watch);
+
+    it('allows one rerun for each server fault', () => {
+      expect(ran().faulted().handled(1, watch).failures()).toEqual([]);
+      const failedAgain = () => ran().faulted().handled(1, watch, 'failed');
+      expect(failedAgain().faulted().handled(1, watch).failures()).toEqual([]);
+      expect(failedAgain().handled(1, watch).failures()).toEqual([name]);
+    });
+
+    it.each([
+      ['there was no fault', ran()],
+      ['the fault hit a consumer', ran().faulted('cut', consumers[0])],
+      ['a single server was only frozen', ran().faulted('server SIGSTOP')],
+      ['the event failed long before the fault', ran().rest(16_000).faulted()],
+      ['the event failed after the fault', history().faulted().rest(1_000).handled(1, watch, 'failed')],
+      ['the fault ended long ago', ran().faulted().rest(8_000)],
+      ['the earlier run succeeded', ran('done').faulted()],
+      ['only another event failed', history().handled(2, watch, 'failed').faulted()],
+    ])('reports the order if %s', (_case, writer) => {
+      expect(writer.handled(1, watch).failures()).toContain(name);
+    });
+
+    it('reports the order if the fault follows the rerun', () => {
+      expect(ran().handled(1, watch).faulted().failures()).toEqual([name]);
+    });
   });
 
   it('detects a process that handles an event again, or twice concurrently', () => {

@@ -191,7 +191,7 @@ describe('an event that a subscription never handled', () => {
   });
 
   it('is not excused if no subscription saw it, so that its sequence is unknown', async () => {
-    const { failed, excused } = await judge(new HistoryWriter().published(3), forgotten());
+    const { failed, excused } = await judge(new HistoryWriter().published(1).handledByAll(1).published(3), forgotten());
     expect({ failed, excused }).toEqual({ failed: [missing], excused: 0 });
   });
 

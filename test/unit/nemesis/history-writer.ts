@@ -1,5 +1,5 @@
 import { checkHistory } from '../../faults/nemesis/checker.js';
-import type { HandlerRecord, HistoryFact, HistoryRecord } from '../../faults/nemesis/history.js';
+import type { FaultTarget, HandlerRecord, HistoryFact, HistoryRecord } from '../../faults/nemesis/history.js';
 import { consumers } from '../../faults/nemesis/history.js';
 
 /** Builds a synthetic nemesis history, with one record every 100 ms. */
@@ -52,6 +52,11 @@ export class HistoryWriter {
   acked(sequence: number, of: Partial<HandlerRecord> = {}): this {
     const { process = consumers[0], incarnation = 1, subscription = 'group' } = of;
     return this.add({ type: 'ack', process, incarnation, subscription, sequence });
+  }
+
+  /** Records a fault that lasts for the next second. */
+  faulted(kind = 'restart of the killed server', target: FaultTarget = 'server'): this {
+    return this.add({ type: 'fault', kind, targets: [target], until: this.clock + 1_000 });
   }
 
   frozeLeader(forMs: number): this {
