@@ -108,12 +108,18 @@ describe('the store directory', () => {
   });
 
   it('is taken over by exactly one of several stores when its lock is stale', async () => {
-    const { directory } = freshDirectory();
-    writeFileSync(join(directory, 'broker.lock'), JSON.stringify({ pid: 4_194_303, startedAt: '1', token: 'x' }));
-    const rivals = Array.from({ length: 8 }, () => new LmdbStore({ directory }));
-    const outcomes = await Promise.allSettled(rivals.map((rival) => rival.open()));
-    expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
-    await Promise.all(rivals.map((rival) => rival.close()));
+    // If the process stalls for 300 ms, each store takes a silent rival for the holder. That is safe, so a round may have
+    // no winner. A round with two winners fails the test.
+    let winners = 0;
+    for (let round = 0; round < 5 && winners === 0; round += 1) {
+      const { directory } = freshDirectory();
+      writeFileSync(join(directory, 'broker.lock'), JSON.stringify({ pid: 4_194_303, startedAt: '1', token: 'x' }));
+      const rivals = Array.from({ length: 8 }, () => new LmdbStore({ directory }));
+      const outcomes = await Promise.allSettled(rivals.map((rival) => rival.open()));
+      winners = outcomes.filter(({ status }) => status === 'fulfilled').length;
+      await Promise.all(rivals.map((rival) => rival.close()));
+    }
+    expect(winners).toBe(1);
   });
 
   it.each([0, -1, 1])('is taken over from a lock file that names process %i', async (pid) => {
