@@ -1,10 +1,10 @@
 // The grid: each broker, workload, handler and timeout. A cell may use only options that the last release has.
 
 /**
- * `count` events arrive at once, and each run takes `runMs`. Every `failsEvery`th event fails once, and every
- * `slowEvery`th takes `slowMs`. At `deployAtMs`, new instances replace the running ones. At `restartAtMs`, all instances
- * stop, which interrupts long runs, and then new ones start. `latencyMs` is the one-way delay to the broker. `only` selects
- * the cells of a workload or handler by name, to keep the grid quick.
+ * `count` events arrive at once, or `gapMs` apart, and each run takes `runMs`. Every `failsEvery`th event fails once, and
+ * every `slowEvery`th takes `slowMs`. At `deployAtMs`, new instances replace the running ones. At `restartAtMs`, all
+ * instances stop, which interrupts long runs, and then new ones start. `latencyMs` is the one-way delay to the broker.
+ * `only` selects the cells of a workload or handler by name, to keep the grid quick.
  */
 const workloads = {
   backlog: { count: 64, runMs: 500, instances: 1 },
@@ -38,6 +38,16 @@ const workloads = {
     deployAtMs: 5_000,
     latencyMs: 30,
     only: /(concurrency|lanes).* \/ timeout 20 s/,
+  },
+  'recurring slow jobs': {
+    count: 435,
+    gapMs: 1_900,
+    runMs: 50,
+    instances: 1,
+    slowEvery: 40,
+    slowMs: 19_500,
+    ackWaitMs: 30_000,
+    only: /^stan .* \/ (concurrency 1|one lane) \/ no timeout/,
   },
 };
 

@@ -3,6 +3,7 @@ const limits = {
   unfinishedEvents: (before) => before,
   repeatedRuns: (before) => before,
   eventsOutOfOrder: (before) => before,
+  lateEvents: (before) => before * 1.1,
   finishedAfterMs: (before) => before * 1.1 + 2_000,
   failedHealthChecks: (before) => before,
   idleBytes: (before) => before * 1.1 + 500,

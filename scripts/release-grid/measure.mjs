@@ -55,7 +55,7 @@ class Scenario {
     const client = new ClientStan(this.createConnection('shop'));
     await client.connect();
     const startMs = Date.now();
-    await Promise.all(Array.from({ length: count }, (_, index) => client.emitAsync(subject, { id: index + 1 })));
+    await Promise.all(Array.from({ length: count }, (_, index) => this.publish(client, index + 1)));
     await client.close();
 
     const deploy = deployAtMs === undefined ? undefined : elapse(deployAtMs).then(() => this.deploy());
@@ -74,11 +74,18 @@ class Scenario {
       unfinishedEvents: count - this.succeeded.size,
       repeatedRuns: this.runCount - this.failed.size - this.succeeded.size,
       eventsOutOfOrder: this.countOutOfOrder(),
+      lateEvents: this.countLate(startMs),
       finishedAfterMs: this.succeeded.size < count ? maxWorkMs : Math.max(...this.succeeded.values()) - startMs,
       failedHealthChecks,
       idleBytes,
       warnings: this.warnings,
     };
+  }
+
+  async publish(client, id) {
+    const { gapMs } = this.cell.workload;
+    if (gapMs !== undefined) await elapse(id * gapMs);
+    await client.emitAsync(subject, { id });
   }
 
   async handle(data, context, hasExited) {
@@ -165,6 +172,13 @@ class Scenario {
       failedCount += results.filter(({ stan }) => stan.status !== 'up').length;
     }
     return failedCount;
+  }
+
+  /** With steady traffic, the finishing time shows only the delay of the last event. */
+  countLate(startMs) {
+    const { gapMs, ackWaitMs } = this.cell.workload;
+    if (gapMs === undefined) return 0;
+    return [...this.succeeded].filter(([id, atMs]) => atMs - (startMs + id * gapMs) >= ackWaitMs).length;
   }
 
   countOutOfOrder() {
