@@ -124,69 +124,22 @@ export class Retries implements Api.StanAdminRetries {
 
   private async redeliver(request: Api.RetryRequest, deadLetterBy: string | undefined): Promise<Api.RetryActionResult> {
     const { groups, includes } = await this.findGroups(request);
-    const sources = await Promise.all(groups.map(async (group) => ({ group, ...(await this.open(group)) })));
-    // Without `upTo`, a repeated call would also select the events that have failed again.
-    const deadline = new Deadline(request.upTo === undefined ? Infinity : this.context.limits.timeMs);
-    const counts = { done: 0, due: 0, kept: 0, remaining: 0 };
-    const redeliver = async ({ stream, index }: RetrySource, stored: StoredRetry): Promise<keyof typeof counts> => {
-      if (deadLetterBy !== undefined && !stored.record.canDeadLetter) return 'kept';
-      if (deadline.isOver && counts.done > 0) return 'remaining';
-      // A record that is marked as due without its nak is out of reach for the rest of its backoff.
-      if (!(await this.context.session.finishBeforeClose(() => stream.redeliver(stored, deadLetterBy)))) return 'due';
-      index.remove(stored);
-      return 'done';
-    };
-    const givenUp: string[] = [];
-    let wasThrottled = false;
-    let ambiguity: string | undefined;
+    const sources = await Promise.all(groups.map((group) => this.open(group)));
+    const action = new RetryAction(this.context, request, deadLetterBy);
     try {
-      const matches = this.toFilter(request);
-      const selections = new Map<(typeof sources)[number], StoredRetry[]>();
-      for (const source of sources) {
-        const { group, stream, index } = source;
-        await index.refresh(stream, () => false);
-        const records = index.records.filter((stored) => matches(stored) && includes(group, stored.record.subject));
-        selections.set(source, await stream.omitAcked(records));
-      }
-      ambiguity = describeAmbiguity(request.sequences ?? [], [...selections.values()].flat());
-      if (ambiguity !== undefined && deadLetterBy !== undefined)
-        throw new AdminError('STAN_REJECTED', `${ambiguity}: choose one with subject; nothing was changed`, {
-          commandMessage: `${ambiguity}: choose one with --subject; nothing was changed`,
-        });
-      for (const [source, selected] of selections) {
-        const { group } = source;
-        const throttles = deadLetterBy === undefined ? selectThrottles(request, group, selected) : [];
-        if (throttles.length > 0 && (await this.context.instances.endThrottles(throttles, selected.length === 0)))
-          wasThrottled = true;
-        await inParallel(selected, redeliveryConcurrency, async (stored) => {
-          const outcome = await redeliver(source, stored);
-          counts[outcome] += 1;
-          if (outcome === 'done' && deadLetterBy !== undefined) givenUp.push(group);
-        });
+      const selections = await selectRetries(sources, this.toFilter(request), includes);
+      action.checkAmbiguity(selections);
+      for (const selection of selections) {
+        await action.endThrottles(selection);
+        await action.redeliver(selection);
       }
     } catch (cause) {
-      const stopped = `stopped after ${formatCount(counts.done, 'event')}`;
-      if (cause instanceof StanClosedError)
-        throw new AdminError('STAN_UNAVAILABLE', `${stopped}; the others keep waiting`, { cause });
-      if (!isBrokerFailure(cause)) throw cause;
-      throw new AdminError('STAN_UNAVAILABLE', `${stopped}: ${describeBrokerFailure(cause)}`, { cause });
+      throw action.toError(cause);
     } finally {
-      logGroups(this.context.session, 'will dead-letter', 'event', givenUp);
+      logGroups(this.context.session, 'will dead-letter', 'event', action.deadLetterGroups);
     }
-    const { done, due, kept, remaining } = counts;
-    const warnings = [
-      ...(ambiguity === undefined ? [] : [`${ambiguity}, so all of these events were selected`]),
-      ...(wasThrottled ? [`ended a throttle of "${request.service}"`] : []),
-      ...(due > 0
-        ? [`skipped ${formatCount(due, 'event')} that may be running, because the retry is already due`]
-        : []),
-      ...(kept > 0 ? [`skipped ${formatCount(kept, 'event')} of a handler without the option deadLetter`] : []),
-    ];
-    return {
-      done,
-      remaining,
-      ...(done + due + kept === 0 && !wasThrottled ? await this.explainNoMatch(request.service, groups) : { warnings }),
-    };
+    const result = action.toResult();
+    return action.hasMatched ? result : { ...result, ...(await this.explainNoMatch(request.service, groups)) };
   }
 
   /** Sequences and `upTo` come from a list, whose items are named after their group. */
@@ -232,7 +185,7 @@ export class Retries implements Api.StanAdminRetries {
     if (this.indexes.size >= maxIndexes && !this.indexes.has(service)) this.indexes.clear();
     const index = this.indexes.get(service) ?? new RetryIndex();
     this.indexes.set(service, index);
-    return { stream, index };
+    return { group: service, stream, index };
   }
 
   private toFilter(query: Api.RetryQuery, grouping = new RetryGrouping()): (stored: StoredRetry) => boolean {
@@ -254,8 +207,104 @@ export class Retries implements Api.StanAdminRetries {
 }
 
 interface RetrySource {
+  readonly group: string;
   readonly stream: WaitingStream;
   readonly index: RetryIndex;
+}
+
+interface Selection extends RetrySource {
+  readonly selected: readonly StoredRetry[];
+}
+
+async function selectRetries(
+  sources: readonly RetrySource[],
+  matches: (stored: StoredRetry) => boolean,
+  includes: Target['includes'],
+): Promise<Selection[]> {
+  const selections: Selection[] = [];
+  for (const { group, stream, index } of sources) {
+    await index.refresh(stream, () => false);
+    const records = index.records.filter((stored) => matches(stored) && includes(group, stored.record.subject));
+    selections.push({ group, stream, index, selected: await stream.omitAcked(records) });
+  }
+  return selections;
+}
+
+/** The steps and the progress of one call of `retry()` or, with `deadLetterBy`, of `deadLetter()`. */
+class RetryAction {
+  /** The group of each event that will become a dead letter. */
+  readonly deadLetterGroups: string[] = [];
+  private readonly counts = { done: 0, due: 0, kept: 0, remaining: 0 };
+  private readonly deadline: Deadline;
+  private ambiguity: string | undefined;
+  private wasThrottled = false;
+
+  constructor(
+    private readonly context: AdminContext,
+    private readonly request: Api.RetryRequest,
+    private readonly deadLetterBy: string | undefined,
+  ) {
+    // Without `upTo`, a repeated call would also select the events that have failed again.
+    this.deadline = new Deadline(request.upTo === undefined ? Infinity : context.limits.timeMs);
+  }
+
+  get hasMatched(): boolean {
+    return this.counts.done + this.counts.due + this.counts.kept > 0 || this.wasThrottled;
+  }
+
+  /** An ambiguous sequence is an error for `deadLetter()`, and a warning for `retry()`. */
+  checkAmbiguity(selections: readonly Selection[]): void {
+    const selected = selections.flatMap((selection) => selection.selected);
+    this.ambiguity = describeAmbiguity(this.request.sequences ?? [], selected);
+    if (this.ambiguity === undefined || this.deadLetterBy === undefined) return;
+    throw new AdminError('STAN_REJECTED', `${this.ambiguity}: choose one with subject; nothing was changed`, {
+      commandMessage: `${this.ambiguity}: choose one with --subject; nothing was changed`,
+    });
+  }
+
+  async endThrottles({ group, selected }: Selection): Promise<void> {
+    if (this.deadLetterBy !== undefined) return;
+    const throttles = selectThrottles(this.request, group, selected);
+    if (throttles.length === 0) return;
+    if (await this.context.instances.endThrottles(throttles, selected.length === 0)) this.wasThrottled = true;
+  }
+
+  async redeliver(selection: Selection): Promise<void> {
+    await inParallel(selection.selected, redeliveryConcurrency, async (stored) => {
+      const outcome = await this.redeliverEvent(selection, stored);
+      this.counts[outcome] += 1;
+      if (outcome === 'done' && this.deadLetterBy !== undefined) this.deadLetterGroups.push(selection.group);
+    });
+  }
+
+  toResult(): Api.RetryActionResult {
+    const { done, due, kept, remaining } = this.counts;
+    const warnings: string[] = [];
+    if (this.ambiguity !== undefined) warnings.push(`${this.ambiguity}, so all of these events were selected`);
+    if (this.wasThrottled) warnings.push(`ended a throttle of "${this.request.service}"`);
+    if (due > 0)
+      warnings.push(`skipped ${formatCount(due, 'event')} that may be running, because the retry is already due`);
+    if (kept > 0) warnings.push(`skipped ${formatCount(kept, 'event')} of a handler without the option deadLetter`);
+    return { done, remaining, warnings };
+  }
+
+  toError(cause: unknown): unknown {
+    const stopped = `stopped after ${formatCount(this.counts.done, 'event')}`;
+    if (cause instanceof StanClosedError)
+      return new AdminError('STAN_UNAVAILABLE', `${stopped}; the others keep waiting`, { cause });
+    if (!isBrokerFailure(cause)) return cause;
+    return new AdminError('STAN_UNAVAILABLE', `${stopped}: ${describeBrokerFailure(cause)}`, { cause });
+  }
+
+  private async redeliverEvent({ stream, index }: RetrySource, stored: StoredRetry): Promise<keyof typeof this.counts> {
+    if (this.deadLetterBy !== undefined && !stored.record.canDeadLetter) return 'kept';
+    if (this.deadline.isOver && this.counts.done > 0) return 'remaining';
+    // A record that is marked as due without its nak is out of reach for the rest of its backoff.
+    const isSent = await this.context.session.finishBeforeClose(() => stream.redeliver(stored, this.deadLetterBy));
+    if (!isSent) return 'due';
+    index.remove(stored);
+    return 'done';
+  }
 }
 
 const maxUserLength = 200;
