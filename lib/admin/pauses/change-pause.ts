@@ -74,56 +74,30 @@ export async function resume(context: AdminContext, request: ResumeRequest): Pro
   const { subject } = request;
   const name = request.group === undefined ? request.service : `${request.service}/${request.group}`;
   const change = await prepare(context, { ...request, service: name });
-  const { channels, target, group, stored, warnings, onUnavailable } = change;
-  const endThrottles = (isAwaited: boolean): Promise<boolean> =>
-    context.instances.endThrottles(
-      target.groups.map((service) => ({ service, subject })),
-      isAwaited,
-    );
+  const { channels, target, stored, warnings, onUnavailable } = change;
+  const throttles = target.groups.map((service) => ({ service, subject }));
   if (stored === undefined) {
     // Without a control channel, STAN has no pauses, and a throttle is all that can be ended.
-    if (await endThrottles(!context.session.isJetStream)) return toResult(change);
+    if (await context.instances.endThrottles(throttles, !context.session.isJetStream)) return toResult(change);
     return changeOnServer(change, { service: name, subject }, undefined);
   }
+
   const connection = await context.session.connect();
   const readers = listSubscriptions(await channels.channel(subject, onUnavailable), target);
-  const others = listOthers(target, subject);
-  const before = stored.paused;
-  const hasWholePause = before.some((one) => one.subject === subject && one.group === undefined);
-  const wasPaused =
-    group === undefined
-      ? before.some((one) => one.subject === subject)
-      : findGroupPause(before, subject, group) !== undefined;
-  const after =
-    group === undefined
-      ? withoutPause(before, subject)
-      : withoutGroupPause(before, subject, group, others.map(toPauseGroup));
-  const wasThrottled = await endThrottles(!wasPaused);
+  const plan = planResume(change, subject, stored.paused);
+  const wasThrottled = await context.instances.endThrottles(throttles, !plan.wasPaused);
   // Publish even an unchanged list: an instance may still hold a pause that the channel's limits have dropped, or may
   // have failed to resubscribe after one.
-  await storePauses(
-    connection,
-    target.control,
-    after,
-    hasWholePause || group === undefined ? subject : { subject, group },
-  );
+  await storePauses(connection, target.control, plan.paused, plan.changed);
+  const wasPausedOnServer = readers.some(({ pausedUntil }) => pausedUntil !== undefined);
+  if (wasPausedOnServer) for (const group of target.groups) await channels.pauseService?.(subject, group, undefined);
 
-  const remaining = after.flatMap((one) => (one.subject === subject ? `"${one.group ?? ''}"` : []));
-  if (remaining.length > 0) warnings.add(`"${subject}" stays paused for ${listed(remaining)}`);
-  if (remaining.length > 0 && !isExact(change))
-    warnings.add(`${describeEarlier(target)} cannot resume a single group, and waits until all are resumed`);
-  if (group === undefined && wasPaused && others.length > 0)
-    warnings.add(`${describeEarlier(target)} cannot resume a single group, and also resumes ${listGroupNames(others)}`);
-  if (readers.some(({ pausedUntil }) => pausedUntil !== undefined)) {
-    // A consumer may also be paused on the server.
-    for (const one of target.groups) await channels.pauseService?.(subject, one, undefined);
-  } else if (!wasPaused && !wasThrottled && remaining.length === 0) {
-    const held = activePauses(before).map((one) => `"${one.subject}"`);
-    const remark = `"${target.control}" has no pause of "${subject}"${held.length === 0 ? '' : `, only of ${listed(held)}`}`;
-    const isKnown = readers.length > 0 || (await wasEverPaused(connection, target.control, subject));
-    if (!isKnown) throw new AdminError('STAN_NOT_FOUND', `"${name}" does not read "${subject}", and ${remark}`);
-    warnings.add(remark);
-  }
+  warnAboutOtherGroups(change, subject, plan);
+  if (plan.wasPaused || wasPausedOnServer || wasThrottled || plan.pausedGroups.length > 0) return toResult(change);
+  const noPause = describeMissingPause(target.control, subject, stored.paused);
+  const isKnown = readers.length > 0 || (await wasEverPaused(connection, target.control, subject));
+  if (!isKnown) throw new AdminError('STAN_NOT_FOUND', `"${name}" does not read "${subject}", and ${noPause}`);
+  warnings.add(noPause);
   return toResult(change);
 }
 
@@ -168,6 +142,47 @@ function choosePauseGroup(target: FoundTarget, paused: readonly StanPause[]): st
       : isRecorded || paused.some((one) => one.group !== undefined);
   if (!isSupported) return undefined;
   return claims[0] === undefined ? group : toPauseGroup(claims[0]);
+}
+
+interface ResumePlan {
+  readonly wasPaused: boolean;
+  /** The service's pauses afterwards. */
+  readonly paused: readonly StanPause[];
+  readonly changed: Pick<StanPause, 'subject' | 'group'>;
+  /** The groups for which the subject stays paused. */
+  readonly pausedGroups: readonly string[];
+}
+
+function planResume({ target, group }: Change, subject: string, before: readonly StanPause[]): ResumePlan {
+  if (group === undefined) {
+    const wasPaused = before.some((one) => one.subject === subject);
+    return { wasPaused, paused: withoutPause(before, subject), changed: { subject }, pausedGroups: [] };
+  }
+  const paused = withoutGroupPause(before, subject, group, listOthers(target, subject).map(toPauseGroup));
+  const hasWholePause = before.some((one) => one.subject === subject && one.group === undefined);
+  return {
+    wasPaused: findGroupPause(before, subject, group) !== undefined,
+    paused,
+    changed: hasWholePause ? { subject } : { subject, group },
+    pausedGroups: paused.filter((one) => one.subject === subject).map((one) => one.group ?? ''),
+  };
+}
+
+function warnAboutOtherGroups(change: Change, subject: string, { wasPaused, pausedGroups }: ResumePlan): void {
+  const { target, group, warnings } = change;
+  const others = listOthers(target, subject);
+  const limitation = `${describeEarlier(target)} cannot resume a single group`;
+  if (pausedGroups.length > 0) {
+    warnings.add(`"${subject}" stays paused for ${listed(pausedGroups.map((name) => `"${name}"`))}`);
+    if (!isExact(change)) warnings.add(`${limitation}, and waits until all are resumed`);
+  }
+  if (group === undefined && wasPaused && others.length > 0)
+    warnings.add(`${limitation}, and also resumes ${listGroupNames(others)}`);
+}
+
+function describeMissingPause(control: string, subject: string, paused: readonly StanPause[]): string {
+  const held = activePauses(paused).map((one) => `"${one.subject}"`);
+  return `"${control}" has no pause of "${subject}"${held.length === 0 ? '' : `, only of ${listed(held)}`}`;
 }
 
 function toPauseGroup({ group, isBroadcast }: Claim): string {
