@@ -32,7 +32,7 @@ import { DeadLetters } from './dead-letters/dead-letters.js';
 import { Doctor } from './doctor/doctor.js';
 import { findEvents } from './events/find-events.js';
 import { searchSubjects } from './events/search-subjects.js';
-import { forget } from './forget.js';
+import { forget } from './forget/forget.js';
 import { pause, resume } from './pauses/change-pause.js';
 import { listPauses } from './pauses/list-pauses.js';
 import { Schedules } from './schedules.js';

@@ -1,4 +1,4 @@
-import { describeKeptReplay } from '../admin/forget.js';
+import { describeKeptReplay } from '../admin/forget/reject.js';
 import type { ForgetResult } from '../admin/index.js';
 import { listed } from '../core/errors/describe.js';
 import { parseText } from '../core/options/parse-settings.js';

@@ -1,6 +1,6 @@
 import { vi } from 'vitest';
 import type { ForgetRequest } from '../../lib/admin/api/forget.js';
-import { forget } from '../../lib/admin/forget.js';
+import { forget } from '../../lib/admin/forget/forget.js';
 import type { AdminContext } from '../../lib/admin/shared/context.js';
 import type { ChannelInfo, ConsumerDetails, SubscriptionDetails } from '../../lib/core/reports/channel-info.js';
 import type { ServiceSelector } from '../../lib/core/store/service-records.js';

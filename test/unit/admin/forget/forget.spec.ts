@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import type { ForgetRequest } from '../../../lib/admin/api/forget.js';
-import { encodePauses } from '../../../lib/core/instances/pauses.js';
-import type { SubscriptionDetails } from '../../../lib/core/reports/channel-info.js';
-import { createDeadLetterBytes } from '../../support/dead-letters.js';
-import { createForgetFixture, durable, foreign } from '../../support/forget-fixture.js';
-import type { ForgetState } from '../../support/forget-fixture.js';
+import type { ForgetRequest } from '../../../../lib/admin/api/forget.js';
+import { encodePauses } from '../../../../lib/core/instances/pauses.js';
+import type { SubscriptionDetails } from '../../../../lib/core/reports/channel-info.js';
+import { createDeadLetterBytes } from '../../../support/dead-letters.js';
+import { createForgetFixture, durable, foreign } from '../../../support/forget-fixture.js';
+import type { ForgetState } from '../../../support/forget-fixture.js';
 
 type Request = Partial<ForgetRequest>;
 

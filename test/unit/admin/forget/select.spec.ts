@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { selectDurables } from '../../../lib/admin/forget.js';
-import type { Target } from '../../../lib/admin/shared/service-directory.js';
-import { foreign } from '../../support/forget-fixture.js';
+import { selectDurables } from '../../../../lib/admin/forget/select.js';
+import type { Target } from '../../../../lib/admin/shared/service-directory.js';
+import { foreign } from '../../../support/forget-fixture.js';
 
 const target = { includes: () => true } as unknown as Target;
 const counters = { events: 0, bytes: 0, firstSequence: 0, lastSequence: 0 };
