@@ -78,7 +78,7 @@ export class TrackedEvent implements PendingMessage {
     return this.source.kind === 'delivered' ? this : this.source.carrier;
   }
 
-  /** The message that an operator's request names. For a replayed event, that is its dead letter on the replay subject. */
+  /** The message to match against `dead-letters add`. For a replayed event, it is the message on the replay subject. */
   get storedMessage(): DriverMessage {
     return this.source.carrier?.message ?? this.message;
   }

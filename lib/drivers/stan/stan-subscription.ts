@@ -77,8 +77,9 @@ export class StanSubscription implements DriverSubscription {
   }
 
   /**
-   * Closes a durable that a killed server may have left offline, because its flush was not confirmed [STAN-DUR-5].
-   * Resolves with true if it must be attached again.
+   * A server that is killed before it has flushed a durable's subscriber to disk sends that subscriber nothing after
+   * its restart [STAN-DUR-5]. So this closes the durable unless the flush was confirmed. Resolves with true if it has
+   * done so, and the caller must then attach it again.
    */
   async detachIfUnflushed(session: StanSession): Promise<boolean> {
     const { attachment, request } = this;

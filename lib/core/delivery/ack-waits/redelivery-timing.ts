@@ -103,7 +103,10 @@ export function getHandoverLossMs({ pending }: TrackedEvent): number {
   return pending?.message.redelivered === true ? lostInHandoverMs : 0;
 }
 
-/** STAN starts the ack wait of an event from a leaving member 1.1 s before it redelivers the event [STAN-QUEUE-3]. */
+/**
+ * When a member leaves, STAN backdates the new ack wait of its events by 1,000 ms, and redelivers them within about 100
+ * ms [STAN-QUEUE-3]. The other 150 ms are a margin.
+ */
 const lostInHandoverMs = 1_250;
 
 /** An event that has lost more of its ack wait than this would rarely get a slot in the rest. */

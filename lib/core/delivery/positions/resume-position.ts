@@ -80,7 +80,7 @@ export class ResumePosition {
     if (!this.setup.isGroupMember) this.ranges.add(message);
   }
 
-  /** A message that was skipped is settled for this server process too. */
+  /** Records a skipped message as settled. A server restart resets the position, which must pass the message again. */
   skipped(message: KnownMessage): void {
     this.track(message);
     this.unsettled.delete(message.sequence);

@@ -8,11 +8,11 @@ import type { PullRequests } from './pull-requests.js';
 const maxHoldMs = 500;
 
 /**
- * Collects the events that were pending when a subscription started, and passes them on in stored order. The server does
- * not keep their order when a client leaves [JS-CONS-7].
+ * Sorts the events that were unacked when a subscription started. After a client has left, the server may redeliver
+ * them out of order [JS-CONS-7], so this class holds them and passes them on by sequence.
  *
- * Each round trip doubles the number of held events. A single request for all of them would get a new event in place of
- * each deferred one, however few the handler can start.
+ * It pulls them in batches, each no larger than the number already held. A deferred event is unacked but not yet due,
+ * so one pull for the full count would be filled with new events, perhaps more than the handler can start.
  */
 export class Resequencer {
   /** `undefined` while events are passed on as they arrive. */

@@ -12,9 +12,9 @@ export interface OutdatedConsumer {
 
 /** What a subscription knows from reading the consumer. */
 interface ReadHistory {
-  /** A sequence that this very consumer had reached, and whose event the stream has lost since. */
+  /** The last sequence received from this consumer. Set only if the stream has lost that event, as after a restore. */
   readonly lostSequence: number | undefined;
-  /** The subject that its filter included. */
+  /** The subject that the consumer's filter included. */
   readonly subject: string | undefined;
 }
 
