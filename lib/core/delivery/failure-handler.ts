@@ -252,8 +252,8 @@ export class FailureHandler {
   }
 
   /**
-   * A server restart resets the server's count and a process restart resets ours, so use the larger one. "Failure counts"
-   * in CONTRIBUTING.md explains the terms. An instance that was frozen runs its deliveries with their old count.
+   * A server restart resets the server's count and a process restart resets ours, so use the larger one. An instance that
+   * was frozen runs its deliveries with their old count. See "Failure counts" in contributing/event-path.md.
    */
   private countDeliveries(event: TrackedEvent): number {
     return 1 + Math.max(event.failure?.deliveries ?? 0, this.ackWaitPolicy.countEarlierFailures(event));

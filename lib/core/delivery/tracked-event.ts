@@ -6,7 +6,7 @@ import type { PendingMessage, Source } from './sources.js';
 
 /**
  * What a handler knows about one event, across its deliveries. A message that arrives again while the event is here
- * renews its delivery, so deliveries never overlap. CONTRIBUTING.md has a diagram of the states.
+ * renews its delivery, so deliveries never overlap. contributing/event-path.md has a diagram of the states.
  *
  * A delivery begins when the event is admitted, and lasts until `endDelivery()`; the server also counts each renewal as one.
  * A run is one start by the scheduler, which calls the handler once unless a gate skips or repeats the call. A try is the

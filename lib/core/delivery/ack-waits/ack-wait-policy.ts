@@ -61,7 +61,7 @@ export abstract class AckWaitPolicy {
   /** When the event's redelivery is due. Undefined unless a disconnect or a blocked process has delayed it. */
   getDelayedRedeliveryMs?(event: TrackedEvent, nowMs: number): number | undefined;
 
-  /** The event's earlier failed deliveries, as far as the server knows. See "Failure counts" in CONTRIBUTING.md. */
+  /** The event's earlier failed deliveries, as far as the server knows. See contributing/event-path.md. */
   countEarlierFailures({ message, discounted, maxRunsBefore }: TrackedEvent): number {
     return Math.min(maxRunsBefore, message.redeliveryCount - discounted);
   }
