@@ -6,6 +6,7 @@ import { describeProblem, describeWithAdvice } from '../../migrate/endpoints/cop
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import { assertSameSource } from '../../migrate/endpoints/same-events.js';
 import { watchForbidden } from '../../migrate/preflight/forbidden-subjects.js';
+import { untilAborted } from '../../migrate/endpoints/open-endpoints.js';
 import { completeNewStreams, runPreflight, createPreflightError } from '../../migrate/preflight/preflight.js';
 import type { NewStreams } from '../../migrate/preflight/preflight.js';
 import type { CliIo } from '../shared/cli-io.js';
@@ -35,7 +36,8 @@ const fewEvents = 1_000;
 export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<number> {
   const stop = createStopSignal(io);
   return connectEndpoints(flags, io, async (endpoints) => {
-    const streams = await checkPreflight(endpoints, flags, io);
+    const preflight = checkPreflight(endpoints, flags, io);
+    await Promise.race([preflight, untilAborted(stop)]);
     stop.throwIfAborted();
     const interrupted = new AbortController();
     stop.addEventListener('abort', () => interrupted.abort());
@@ -66,7 +68,7 @@ export function runCopy(flags: CopyFlags, io: CliIo, steps: NextSteps): Promise<
     };
     const last = await copyChannels(endpoints, {
       once: flags.once === true,
-      ...streams,
+      ...(await preflight),
       signal: interrupted.signal,
       onProgress,
       onWarning: (message) => {
@@ -93,8 +95,10 @@ async function checkPreflight(
   const channels = await readChannels(endpoints);
   await assertSameSource(endpoints, channels);
   const streams = completeNewStreams(endpoints.jetstream, channels, { replicas, maxBytes });
-  const failures = await runPreflight(endpoints.jetstream, ['copy'], { channels, ...streams });
-  if (failures.length > 0 && channels.every(({ stream }) => stream === undefined)) throw createPreflightError(failures);
+  const hasStarted = channels.some(({ stream }) => stream !== undefined);
+  const scope = { channels, ...streams, skipsSlowTraces: hasStarted };
+  const failures = await runPreflight(endpoints.jetstream, ['copy'], scope);
+  if (failures.length > 0 && !hasStarted) throw createPreflightError(failures);
   for (const { text } of failures) printMessage(io.stderr, text);
   return streams;
 }

@@ -71,7 +71,7 @@ async function rejectOnAbort(connection: NatsConnection, stop: AbortSignal): Pro
   throw stop.reason;
 }
 
-async function untilAborted(stop: AbortSignal): Promise<void> {
+export async function untilAborted(stop: AbortSignal): Promise<void> {
   if (!stop.aborted) await new Promise((resolve) => stop.addEventListener('abort', resolve, { once: true }));
 }
 

@@ -1,5 +1,5 @@
 import { inParallel } from '../../core/util/in-parallel.js';
-import { isOlder } from '../../drivers/jetstream/connection/server-version.js';
+import { isOlder, mayMisdirectTraces } from '../../drivers/jetstream/connection/server-version.js';
 import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
 import type { ChannelState } from '../endpoints/channel-state.js';
 import { hasCopyLimits } from '../endpoints/copied-stream.js';
@@ -16,6 +16,8 @@ interface StepScope extends NewStreams {
   readonly channels?: readonly ChannelState[];
   /** The existing or planned consumers of services. */
   readonly consumers?: readonly ConsumerScope[];
+  /** Leaves the permissions unchecked if that would take a round trip per subject. */
+  readonly skipsSlowTraces?: boolean;
 }
 
 /** The first version with per-message TTL, consumer pause and message tracing. */
@@ -42,14 +44,13 @@ export async function runPreflight(
     ? [...replicaProblems(jetstream, work), ...accountProblems(account, work)]
     : [];
   const moving = steps.includes('service') ? await consumerProblems(jetstream, account, work) : [];
-  return [
+  const failures = [
     ...copying.map((text): PreflightFailure => ({ step: 'copy', text })),
     ...moving.map((text): PreflightFailure => ({ step: 'service', text })),
-    ...(await permissionProblems(jetstream, steps, {
-      channels: channels.map(({ channel, stream }) => ({ name: channel.name, copy: stream })),
-      consumers,
-    })),
   ];
+  if (work.skipsSlowTraces === true && mayMisdirectTraces(version)) return failures;
+  const copies = channels.map(({ channel, stream }) => ({ name: channel.name, copy: stream }));
+  return [...failures, ...(await permissionProblems(jetstream, steps, { channels: copies, consumers }))];
 }
 
 /** Settings for the streams that the copier creates. */
