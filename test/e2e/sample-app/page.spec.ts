@@ -202,6 +202,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     for (const width of [1280, 390]) {
       await page.setViewportSize({ width, height: 900 });
       expect(await page.evaluate(cutOff)).toEqual([]);
+      expect(await page.evaluate(truncatedTitles)).toEqual([]);
     }
     own.signal('SIGINT');
     await page.getByRole('status').getByText('connection lost').waitFor();
@@ -231,6 +232,11 @@ const cutOff = `[...document.querySelectorAll('button, input, .chip, .version, .
     return width > 0 && (right > edge + 1 || right > innerWidth + 1);
   })
   .map((part) => part.outerHTML.slice(0, 80))`;
+
+/** Runs in the browser: finds titles that are wider than their cell. */
+const truncatedTitles = `[...document.querySelectorAll('td.name')]
+  .filter((cell) => cell.scrollWidth > cell.clientWidth)
+  .map((cell) => cell.textContent)`;
 
 /** The shop's page in a profile of its own, closed when the test ends. */
 async function openPageOf(browser: Browser, shop: RunningShop): Promise<Page> {
