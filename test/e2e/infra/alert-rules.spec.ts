@@ -145,6 +145,37 @@ describe.skipIf(!hasPromtool())('the alert rules (needs promtool, from the prome
   });
 });
 
+describe.skipIf(!hasPromtool())('the Grafana dashboard with a job selected (needs promtool)', () => {
+  const { panels } = JSON.parse(readFileSync(join(rulesFile, '../grafana-dashboard.json'), 'utf8'));
+  const queries = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr.replaceAll('$job', 'orders')));
+  const expectSample = (metric, series, sample) => {
+    const expr = queries.find((query) => query.includes(metric));
+    const test = { ...toInput(series), promql_expr_test: [{ expr, eval_time: '0m', exp_samples: [sample] }] };
+    expect(runPromtool([test])).toBe('');
+  };
+
+  it.each([
+    'stan_lag_events',
+    'stan_unacked_events',
+    'stan_lost_events',
+    'stan_durable_offline',
+    'stan_durable_paused',
+  ])("shows the exporter's %s only if that job has none", (metric) => {
+    const exported = { [`${metric}{job="exporter",durable="mail"}`]: '1' };
+    const own = { [`${metric}{job="orders",durable="orders"}`]: '1' };
+    expectSample(metric, exported, { labels: '{durable="mail"}', value: 1 });
+    expectSample(metric, { ...exported, ...own }, { labels: '{durable="orders"}', value: 1 });
+  });
+
+  it('leaves out the concurrency limit of the replay subscription', () => {
+    const series = {
+      'stan_concurrency{job="orders",handler="Tickets.created"}': '4',
+      'stan_concurrency{job="orders",handler="replay on \\"orders:dead.replay\\""}': '1000',
+    };
+    expectSample('stan_concurrency', series, { labels: '{handler="Tickets.created"}', value: 4 });
+  });
+});
+
 describe('the alert rules', () => {
   it('each have a test case', () => {
     expect(Object.keys(states).sort()).toEqual(alerts.map(({ alert }) => alert).sort());
