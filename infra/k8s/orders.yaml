@@ -21,6 +21,16 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: orders }
 ---
+# The single STAN server.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: orders-defaults
+  labels: { app.kubernetes.io/name: orders, app.kubernetes.io/part-of: ticket-shop }
+data:
+  NATS_URL: nats://nats-streaming:4222
+  NATS_CLUSTER_ID: ticketing
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -49,11 +59,13 @@ spec:
         - name: orders
           image: nestjs-stan-sample:1.0.1
           args: [dist/sample-app/orders/main.js]
+          # The last source wins, so applying this file again keeps the broker that you chose from infra/k8s/broker/.
+          envFrom:
+            - configMapRef: { name: orders-defaults }
+            - configMapRef: { name: shop-broker, optional: true }
           env:
             - name: NATS_CLIENT_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - { name: NATS_URL, value: 'nats://nats-streaming:4222' }
-            - { name: NATS_CLUSTER_ID, value: ticketing }
             - name: DATABASE_URL
               valueFrom: { secretKeyRef: { name: shop-databases, key: orders-url } }
             - { name: PORT, value: '3000' }

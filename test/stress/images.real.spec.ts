@@ -11,7 +11,7 @@ import { parse } from 'yaml';
 import { services } from '../../sample-app/service/service-environment.js';
 import { parsePageDockerfile, replayDockerfile } from '../../scripts/replay-dockerfile.mjs';
 import { startInfraCluster } from '../e2e/infra/jetstream-cluster.js';
-import { readCompose, readInfra, readManifests } from '../e2e/infra/manifests.js';
+import { readCompose, readInfra, readManifests, resolveEnvironment } from '../e2e/infra/manifests.js';
 import { startProcess, startServer } from '../e2e/infra/processes.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { freePort } from '../support/free-port.js';
@@ -174,8 +174,8 @@ function findManifest(kind: string, name: string) {
 
 /** The arguments and variables of a workload's container. */
 function getCommand(manifest) {
-  const [{ args, env }] = manifest.spec.template.spec.containers;
-  return { args, env: Object.fromEntries(env.map(({ name, value }) => [name, value])) };
+  const [{ args }] = manifest.spec.template.spec.containers;
+  return { args, env: resolveEnvironment(manifest) };
 }
 
 /** Sends a GET, or a POST if there is a body. */

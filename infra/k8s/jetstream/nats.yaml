@@ -8,6 +8,7 @@ metadata:
 data:
   nats.conf: |
     # One of three JetStream servers. SERVER_NAME is nats-0, nats-1 or nats-2.
+    # Compose reads infra/nats/nats.conf. Kubernetes reads only the copy in infra/k8s/jetstream/nats.yaml.
     server_name: $SERVER_NAME
     port: 4222
     http_port: 8222

@@ -26,6 +26,7 @@ spec:
           # Or the image of one of your services, with args: [node_modules/nestjs-stan/bin/nestjs-stan.js, migrate, copy]
           image: nestjs-stan-sample:1.0.1
           args: [dist/lib/cli/main.js, migrate, copy]
+          # From a Raft cluster, use the two lists of URLs in ../broker/stan-cluster.yaml.
           env:
             - { name: NATS_URL, value: 'nats://nats-streaming:4222' }
             - { name: NATS_CLUSTER_ID, value: ticketing }

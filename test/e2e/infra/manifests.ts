@@ -1,7 +1,7 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { StatefulSet } from 'kubernetes-types/apps/v1.js';
-import type { Container } from 'kubernetes-types/core/v1.js';
+import type { ConfigMap, Container, Secret } from 'kubernetes-types/core/v1.js';
 import { parse, parseAllDocuments } from 'yaml';
 
 const infra = join(import.meta.dirname, '../../../infra');
@@ -40,6 +40,30 @@ export function getContainer(name: string): Container {
   const containers = statefulSet(name).spec?.template.spec?.containers ?? [];
   if (containers.length !== 1) throw new Error(`${name} has ${containers.length} containers`);
   return containers[0]!;
+}
+
+/**
+ * The variables of a workload's first pod, with references resolved as the kubelet does.
+ * @param files - the files of `infra/k8s/` that are applied besides the workload's own
+ */
+export function resolveEnvironment(workload: Manifest, files: readonly string[] = []): Record<string, string> {
+  const applied = readManifests().filter(({ file }) => file === workload.file || files.includes(file));
+  const find = (kind: string, name?: string) => applied.find((it) => it.kind === kind && it.metadata.name === name);
+  const { envFrom = [], env = [] } = (workload as unknown as StatefulSet).spec!.template.spec!.containers[0]!;
+  const variables: Record<string, string> = {};
+  for (const { configMapRef } of envFrom) {
+    const map = find('ConfigMap', configMapRef?.name) as ConfigMap | undefined;
+    if (!map && !configMapRef?.optional) throw new Error(`there is no ConfigMap ${configMapRef?.name}`);
+    Object.assign(variables, map?.data);
+  }
+  for (const { name, value = '', valueFrom: { fieldRef, secretKeyRef } = {} } of env) {
+    if (fieldRef) variables[name] = `${workload.metadata.name}-0`;
+    else if (secretKeyRef) {
+      const secret = find('Secret', secretKeyRef.name) as Secret | undefined;
+      variables[name] = secret?.stringData?.[secretKeyRef.key] ?? `no ${secretKeyRef.key} in the secret`;
+    } else variables[name] = value;
+  }
+  return variables;
 }
 
 /** A service of `infra/docker-compose.yml`. */
