@@ -7,11 +7,13 @@ import { parse } from 'yaml';
 import { StanHealthIndicator, startService } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { findViolations } from '../infra/kubernetes-schema.js';
+import { getContainer, statefulSet } from '../infra/manifests.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { root, writePageFiles } from './page-files.js';
 
 const page = await readFile(join(root, 'docs/start/example-service.md'), 'utf8');
+const manifest = parse(/```yaml\n(.*?)```/s.exec(page)[1]);
 const folder = await writePageFiles('example-service', page);
 const jetStreamPage = page.replace("// broker: 'jetstream',", "broker: 'jetstream',");
 const jetStreamFolder = await writePageFiles('example-service-jetstream', jetStreamPage);
@@ -78,7 +80,18 @@ describe('docs/start/example-service.md', () => {
   });
 
   it('has a manifest that fits the schema of Kubernetes', () => {
-    const [, text] = /```yaml\n(.*?)```/s.exec(page);
-    expect(findViolations([parse(text)])).toEqual([]);
+    expect(findViolations([manifest])).toEqual([]);
+  });
+
+  it('has a manifest with the security contexts of the sample', () => {
+    const { securityContext, containers } = manifest.spec.template.spec;
+    expect(securityContext).toEqual(statefulSet('orders').spec.template.spec.securityContext);
+    expect(containers[0].securityContext).toEqual(getContainer('orders').securityContext);
+  });
+
+  it('has pods with the label that the migration waits for, as the sample does', async () => {
+    const guide = await readFile(join(root, 'docs/stan/migrating-to-jetstream.md'), 'utf8');
+    const [, key, value] = /^kubectl wait .* -l (\S+)=(\S+)/m.exec(guide);
+    for (const { spec } of [manifest, statefulSet('orders')]) expect(spec.template.metadata.labels[key]).toBe(value);
   });
 });
