@@ -17,7 +17,6 @@ import { storePauses } from '../pauses/store-pauses.js';
 import { listGroupNames } from '../shared/service-directory.js';
 import type { Target } from '../shared/service-directory.js';
 import { readConcurrency, readFirst, readLast } from '../shared/channel-reader.js';
-import type { StoredMessage } from '../shared/channel-reader.js';
 import { currentUser } from '../shared/context.js';
 import type { AdminContext } from '../shared/context.js';
 import { logGroups } from '../shared/log-groups.js';
@@ -25,60 +24,86 @@ import { ignoreUnavailable, requireChannel } from '../shared/session.js';
 
 /** Asks a service to dead-letter events: it aborts a running handler, and starts none at the next delivery. */
 export async function addDeadLetters(context: AdminContext, request: DeadLetterAddRequest): Promise<ActionResult> {
-  const { session, instances, mayCreateChannels } = context;
-  const { service: name, subject, by = currentUser() } = request;
+  const { session, mayCreateChannels } = context;
+  const { service, subject, by = currentUser() } = request;
   const sequences = [...new Set(request.sequences)];
   if (sequences.length > maxDeadLetterRequests) {
     const problem = `takes at most ${maxDeadLetterRequests} events at a time, got ${sequences.length}`;
     throw new AdminError('STAN_REJECTED', `sequences ${problem}`, { commandMessage: `--sequence ${problem}` });
   }
   const connection = await session.connect();
-  const { driver } = connection;
   const channels = !session.hasChannels && mayCreateChannels ? undefined : await session.channels();
-  const reports = await instances.query({ subject, sequences });
-  const isReported = reports.instances.some(({ services, owner }) => services.includes(name) || owner === name);
-  const directory = await context.directory.read({
-    name,
-    control: request.control,
-    instances: reports.instances,
-    // The control channel is read below in any case, and is the usual one unless an instance names another.
-    mayCreateChannel: request.control !== undefined || !isReported,
-  });
-  const target = directory.resolve(name, { subject, control: request.control, prefersGroup: true });
-  const { groups, control } = target;
+
+  const recipient = await findRecipient(context, channels, { service, subject, sequences, control: request.control });
+  const pending = sequences.flatMap((sequence) => requirePending(recipient, subject, sequence));
+  const events = await inParallel(pending, readConcurrency, (event) => addTimestamp(connection.driver, event));
+  const { control } = recipient.target;
+  const paused = await readControl(connection.driver, channels, control, recipient.hasInstance);
+  if (paused === undefined) throw toMissingControlError(service, control);
+  assertCanDeadLetter(recipient, subject, events);
+
+  const at = new Date().toISOString();
+  const requests = events.map((event): DeadLetterRequest => ({ ...event, by, at }));
+  await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
+  const touched = events.map((event) => event.service);
+  logGroups(session, 'will dead-letter', 'event', touched);
+  return { done: sequences.length, remaining: 0, warnings: listWarnings(recipient, subject, events) };
+}
+
+/** The service or group that is asked, as its instances and the broker report it. */
+interface Recipient {
+  readonly name: string;
+  readonly target: Target;
+  readonly hasInstance: boolean;
+  readonly running: readonly RunningEvent[];
+  /** The running events and the failing events. */
+  readonly reported: readonly RunningEvent[];
+  /** `undefined` on STAN without monitoring. */
+  readonly subscriptions: readonly SubscriptionDetails[] | undefined;
+}
+
+type PendingEvent = Pick<DeadLetterRequest, 'service' | 'subject' | 'sequence'>;
+
+async function findRecipient(
+  context: AdminContext,
+  channels: ChannelSource | undefined,
+  { service: name, subject, sequences, control }: DeadLetterAddRequest,
+): Promise<Recipient> {
+  const reports = await context.instances.query({ subject, sequences });
+  const { instances } = reports;
+  const isReported = instances.some(({ services, owner }) => services.includes(name) || owner === name);
+  // The control channel is read later in any case, and is the usual one unless an instance names another.
+  const mayCreateChannel = control !== undefined || !isReported;
+  const directory = await context.directory.read({ name, control, instances, mayCreateChannel });
+  const target = directory.resolve(name, { subject, control, prefersGroup: true });
+  const hasInstance = instances.some((instance) => instance.control === target.control);
   // Any client can send such a report.
   const running = reports.running.filter(
-    (event) => groups.includes(event.service) && subjectProblem((event.replay ?? event).subject) === undefined,
+    (event) => target.groups.includes(event.service) && subjectProblem((event.replay ?? event).subject) === undefined,
   );
-  const reported: RunningEvent[] = [...running, ...reports.events.filter(({ service }) => groups.includes(service))];
+  const reported = [...running, ...reports.events.filter(({ service }) => target.groups.includes(service))];
+  const subscriptions = channels === undefined ? undefined : await findSubscriptions(channels, subject, name, target);
+  return { name, target, hasInstance, running, reported, subscriptions };
+}
+
+/** Lists the event once for each group that has not finished it. */
+function requirePending(recipient: Recipient, subject: string, sequence: number): PendingEvent[] {
+  const { name, target, reported, subscriptions } = recipient;
   // A parked or replayed event is acked, but its handler can still be running.
   const acked = reported.filter(({ isParked, replay }) => isParked === true || replay !== undefined);
-  const subscriptions = channels === undefined ? undefined : await findSubscriptions(channels, subject, name, target);
-  const wanted = sequences.flatMap((sequence) => {
-    const pending = groups.flatMap((service) => {
-      const report = acked.find((event) => event.service === service && event.sequence === sequence);
-      const isPending = subscriptions?.some((one) => getServiceName(one) === service && !isAcked(one, sequence));
-      // A request for the original would also end every later replay.
-      return report === undefined && isPending === false
-        ? []
-        : { service, ...(report?.replay ?? { subject, sequence }) };
-    });
-    if (pending.length > 0) return pending;
-    const problem = `"${name}" has already acked ${subject} #${sequence}; nothing was changed`;
-    throw new AdminError('STAN_REJECTED', [problem, ...describeOthers(target)].join('; '));
+  const pending = target.groups.flatMap((service) => {
+    const report = acked.find((event) => event.service === service && event.sequence === sequence);
+    const isPending = subscriptions?.some((one) => getServiceName(one) === service && !isAcked(one, sequence));
+    if (report === undefined && isPending === false) return [];
+    // A request for the original would also end every later replay.
+    return { service, ...(report?.replay ?? { subject, sequence }) };
   });
-  const events = await inParallel(wanted, readConcurrency, async (event) => {
-    const { timestampNs } = await readEvent(driver, event.subject, event.sequence);
-    return { service: event.service, subject: event.subject, sequence: event.sequence, timestampNs };
-  });
-  const early = events.filter(
-    (event) =>
-      !reported.some((report) => (report.replay ?? report).sequence === event.sequence) &&
-      subscriptions?.some((subscription) => seemsToNeed(subscription, event)) === false,
-  );
-  const hasInstance = reports.instances.some((instance) => instance.control === control);
-  const paused = await readControl(driver, channels, control, hasInstance);
-  if (paused === undefined) throw toMissingControlError(name, control);
+  if (pending.length > 0) return pending;
+  const problem = `"${name}" has already acked ${subject} #${sequence}; nothing was changed`;
+  throw new AdminError('STAN_REJECTED', [problem, ...describeOthers(target)].join('; '));
+}
+
+function assertCanDeadLetter({ name, reported }: Recipient, subject: string, events: readonly PendingEvent[]): void {
   const unable = reported.find(({ canDeadLetter }) => !canDeadLetter);
   if (unable !== undefined)
     throw new AdminError(
@@ -91,18 +116,22 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
       `the groups of "${name}" need ${events.length} requests, one per group and event, but the limit is ${maxDeadLetterRequests}: ` +
         'name fewer events, or one group; nothing was changed',
     );
-  const at = new Date().toISOString();
-  const requests = events.map((event): DeadLetterRequest => ({ ...event, by, at }));
-  await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
-  const touched = events.map(({ service }) => service);
-  logGroups(session, 'will dead-letter', 'event', touched);
+}
+
+function listWarnings(recipient: Recipient, subject: string, events: readonly EventIdentity[]): string[] {
+  const { name, target, running, reported, subscriptions } = recipient;
   const warnings = [...new Set(running.map(({ sequence }) => sequence))].map(
     (sequence) => `${subject} #${sequence} is running, and its signal aborts now; the run may still succeed`,
   );
+  const early = events.filter(
+    (event) =>
+      !reported.some((report) => (report.replay ?? report).sequence === event.sequence) &&
+      subscriptions?.some((subscription) => seemsToNeed(subscription, event)) === false,
+  );
   for (const sequence of new Set(early.map((event) => event.sequence)))
     warnings.push(`"${name}" seems to have started after ${subject} #${sequence}; if so, the request has no effect`);
-  const remarks = target.group === name && target.service === name ? describeOthers(target) : [];
-  return { done: sequences.length, remaining: 0, warnings: [...warnings, ...remarks] };
+  if (target.group === name && target.service === name) warnings.push(...describeOthers(target));
+  return warnings;
 }
 
 /** Only an estimate: up to nats-server 2.12, a restart can move a consumer's start time past its unacked events. */
@@ -156,8 +185,9 @@ async function readControl(
   );
 }
 
-async function readEvent(driver: Driver, subject: string, sequence: number): Promise<StoredMessage> {
-  const event = await readFirst(driver, subject, sequence);
-  if (event?.sequence === sequence) return event;
+async function addTimestamp(driver: Driver, event: PendingEvent): Promise<PendingEvent & EventIdentity> {
+  const { service, subject, sequence } = event;
+  const stored = await readFirst(driver, subject, sequence);
+  if (stored?.sequence === sequence) return { service, subject, sequence, timestampNs: stored.timestampNs };
   throw new AdminError('STAN_NOT_FOUND', `"${subject}" has no event ${sequence}; nothing was changed`);
 }
