@@ -1,4 +1,4 @@
-import type { VNode } from 'preact';
+import type { RefObject, VNode } from 'preact';
 import { useContext, useEffect, useRef, useState } from 'preact/hooks';
 import type {
   DeadLetterDetails,
@@ -31,8 +31,50 @@ interface DeadLetterListProps {
 
 const pageSize = 8;
 
-export function DeadLetterList({ queue, group, filters, linked }: DeadLetterListProps): VNode {
+export function DeadLetterList(props: DeadLetterListProps): VNode {
+  const { queue, group, filters } = props;
   const { info } = useSession();
+  const list = useList(props);
+  const { shown, entry, isLinked } = useShownEntry(props, list);
+  const actionGroup = isLinked && filters['group'] === undefined ? undefined : group;
+  return (
+    <section class="card" aria-labelledby="list-title">
+      <div class="pad stack">
+        <div class="row">
+          <Title group={group} filters={filters} />
+          {!info.readOnly && <Buttons queue={queue} group={actionGroup} checked={list.checked} shown={entry.data} />}
+        </div>
+        {group !== undefined && <Histogram group={group} />}
+      </div>
+      <Loaded resource={list.page} name="The list">
+        {(page) => (
+          <div ref={list.table}>
+            {page.items.length === 0 ? (
+              <EmptyPage queue={queue} list={list} page={page} />
+            ) : (
+              <Rows queue={queue} group={group} list={list} page={page} shown={shown} />
+            )}
+            <Pager group={group} list={list} page={page} />
+          </div>
+        )}
+      </Loaded>
+      {shown !== undefined && <DeadLetterEntry queue={queue} entry={entry} isLinked={isLinked} />}
+    </section>
+  );
+}
+
+interface ListState {
+  query: Filters;
+  cursor: string | undefined;
+  /** Changes with the query, the cursor and each action of the user, but not with a poll. */
+  view: string;
+  page: Resource<DeadLetterPage<DeadLetterSummary>>;
+  table: RefObject<HTMLDivElement | null>;
+  checked: readonly DeadLetterSummary[];
+  toggle: (item: DeadLetterSummary, isChecked: boolean) => void;
+}
+
+function useList({ queue, group, filters }: DeadLetterListProps): ListState {
   const { revision } = useContext(RefreshContext);
   const { state, q } = filters;
   // A cursor belongs to the group that it was made for.
@@ -50,7 +92,15 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
   );
   const view = JSON.stringify([query, cursor, revision]);
   useEffect(() => setChecked([]), [view]);
+  const toggle = (item: DeadLetterSummary, isChecked: boolean): void =>
+    setChecked([...checked.filter((other) => !isSame(item, other)), ...(isChecked ? [item] : [])]);
+  return { query, cursor, view, page, table, checked, toggle };
+}
 
+function useShownEntry(
+  { queue, filters, linked }: DeadLetterListProps,
+  { page, view }: ListState,
+): { shown: EntryId | undefined; entry: Resource<DeadLetterDetails>; isLinked: boolean } {
   // Without a link, the newest entry is shown, and stays while newer ones arrive.
   const first = useRef<{ page?: unknown; view?: string; item?: DeadLetterSummary | undefined }>({});
   if (page.data !== undefined && first.current.view !== view && first.current.page !== page.data)
@@ -66,101 +116,99 @@ export function DeadLetterList({ queue, group, filters, linked }: DeadLetterList
     { ...queue, queue: shown?.queue, sequence: shown?.sequence },
     { polls: false },
   );
-  const entry = isLinked ? linked : newest;
+  return { shown, entry: isLinked ? linked : newest, isLinked };
+}
 
+/** Each queue of a service has its own sequences. */
+interface EntryId {
+  queue: string | undefined;
+  sequence: number;
+}
+
+function isSame(item: EntryId, other: EntryId | undefined): boolean {
+  return item.sequence === other?.sequence && item.queue === other.queue;
+}
+
+function Title({ group, filters: { state, q } }: Pick<DeadLetterListProps, 'group' | 'filters'>): VNode {
+  return (
+    <div class="grow title">
+      <h2 id="list-title" class="clamp">
+        {group !== undefined && formatError(group.error)}
+        {group === undefined && `${capitalize(state ?? 'open')} dead letters${q ? ` that contain “${q}”` : ''}`}
+      </h2>
+      {group !== undefined && group.subject !== '' && (
+        <p class="dim small">
+          <code>{group.handler}</code> on <code>{group.subject}</code>
+        </p>
+      )}
+    </div>
+  );
+}
+
+interface PageProps extends Pick<DeadLetterListProps, 'queue' | 'group'> {
+  list: ListState;
+  page: DeadLetterPage<DeadLetterSummary>;
+}
+
+function EmptyPage({ queue, list, page: { next } }: PageProps): VNode {
+  const { state, q } = list.query;
+  return (
+    <Empty title={next === undefined ? 'No dead letters' : 'No match among the dead letters searched so far'}>
+      {q === undefined && state === undefined && `${getQueueName(queue)} has no open dead letters.`}
+    </Empty>
+  );
+}
+
+function Rows({ queue, group, list, page: { items }, shown }: PageProps & { shown: EntryId | undefined }): VNode {
+  const { info } = useSession();
+  const { query, cursor, checked, toggle } = list;
   const hasOneCause = group !== undefined && group.id !== otherGroup;
   const columns = [
     ...(info.readOnly ? [] : ['_Select']),
     ...['Dead letter', 'Failed', 'Event'],
     ...(hasOneCause ? ['Event id', '>Deliveries', '>Size'] : ['Error', 'State']),
   ];
-  const toggle = (item: DeadLetterSummary, isChecked: boolean): void =>
-    setChecked([...checked.filter((other) => !isSame(item, other)), ...(isChecked ? [item] : [])]);
-
   return (
-    <section class="card" aria-labelledby="list-title">
-      <div class="pad stack">
-        <div class="row">
-          <div class="grow title">
-            <h2 id="list-title" class="clamp">
-              {group !== undefined && formatError(group.error)}
-              {group === undefined && `${capitalize(state ?? 'open')} dead letters${q ? ` that contain “${q}”` : ''}`}
-            </h2>
-            {group !== undefined && group.subject !== '' && (
-              <p class="dim small">
-                <code>{group.handler}</code> on <code>{group.subject}</code>
-              </p>
-            )}
-          </div>
+    <Table label="Table of dead letters" columns={columns}>
+      {items.map((item) => (
+        <tr class={isSame(item, shown) ? 'picked' : undefined} key={`${item.queue} ${item.sequence}`}>
           {!info.readOnly && (
-            <Buttons
-              queue={queue}
-              group={isLinked && filters['group'] === undefined ? undefined : group}
-              checked={checked}
-              shown={entry.data}
-            />
+            <td class="check">
+              <input
+                type="checkbox"
+                aria-label={`Select dead letter ${item.sequence}`}
+                disabled={item.state !== 'open' || checked.some((other) => other.queue !== item.queue)}
+                checked={checked.some((other) => isSame(item, other))}
+                onChange={(event) => toggle(item, event.currentTarget.checked)}
+              />
+            </td>
           )}
-        </div>
-        {group !== undefined && <Histogram group={group} />}
-      </div>
-      <Loaded resource={page} name="The list">
-        {({ items, next }) => (
-          <div ref={table}>
-            {items.length === 0 ? (
-              <Empty title={next === undefined ? 'No dead letters' : 'No match among the dead letters searched so far'}>
-                {q === undefined && state === undefined && `${getQueueName(queue)} has no open dead letters.`}
-              </Empty>
-            ) : (
-              <Table label="Table of dead letters" columns={columns}>
-                {items.map((item) => (
-                  <tr class={isSame(item, shown) ? 'picked' : undefined} key={`${item.queue} ${item.sequence}`}>
-                    {!info.readOnly && (
-                      <td class="check">
-                        <input
-                          type="checkbox"
-                          aria-label={`Select dead letter ${item.sequence}`}
-                          disabled={item.state !== 'open' || checked.some((other) => other.queue !== item.queue)}
-                          checked={checked.some((other) => isSame(item, other))}
-                          onChange={(event) => toggle(item, event.currentTarget.checked)}
-                        />
-                      </td>
-                    )}
-                    <th scope="row">
-                      <a href={href('dead-letters', { ...query, in: item.queue, cursor, sequence: item.sequence })}>
-                        {item.sequence}
-                      </a>
-                    </th>
-                    <Cells item={item} queue={queue} isInGroup={hasOneCause} />
-                  </tr>
-                ))}
-              </Table>
-            )}
-            {(items.length > 0 || (next ?? cursor) !== undefined) && (
-              <div class="foot row small">
-                <span class="grow dim">
-                  {cursor === undefined ? `Newest ${items.length}` : `${items.length} older`}
-                  {group !== undefined && ` of ${formatNumber(Math.max(group.open, items.length))}`}
-                </span>
-                {cursor !== undefined && <PageLink to={href('dead-letters', query)} label="Newest" />}
-                {next !== undefined && (
-                  <PageLink
-                    to={href('dead-letters', { ...query, cursor: next })}
-                    label={q ? 'Search older' : 'Older'}
-                  />
-                )}
-              </div>
-            )}
-          </div>
-        )}
-      </Loaded>
-      {shown !== undefined && <DeadLetterEntry queue={queue} entry={entry} isLinked={isLinked} />}
-    </section>
+          <th scope="row">
+            <a href={href('dead-letters', { ...query, in: item.queue, cursor, sequence: item.sequence })}>
+              {item.sequence}
+            </a>
+          </th>
+          <Cells item={item} queue={queue} isInGroup={hasOneCause} />
+        </tr>
+      ))}
+    </Table>
   );
 }
 
-/** Each queue of a service has its own sequences. */
-function isSame(item: DeadLetterSummary, other: { queue: string | undefined; sequence: number } | undefined): boolean {
-  return item.sequence === other?.sequence && item.queue === other.queue;
+function Pager({ group, list: { query, cursor }, page: { items, next } }: Omit<PageProps, 'queue'>): VNode | null {
+  if (items.length === 0 && next === undefined && cursor === undefined) return null;
+  return (
+    <div class="foot row small">
+      <span class="grow dim">
+        {cursor === undefined ? `Newest ${items.length}` : `${items.length} older`}
+        {group !== undefined && ` of ${formatNumber(Math.max(group.open, items.length))}`}
+      </span>
+      {cursor !== undefined && <PageLink to={href('dead-letters', query)} label="Newest" />}
+      {next !== undefined && (
+        <PageLink to={href('dead-letters', { ...query, cursor: next })} label={query['q'] ? 'Search older' : 'Older'} />
+      )}
+    </div>
+  );
 }
 
 function PageLink({ to, label }: { to: string; label: string }): VNode {
