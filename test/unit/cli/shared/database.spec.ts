@@ -19,7 +19,7 @@ it.each([
   ['sslkey=secret', /cannot be read: ENOENT.*not shown/],
 ])('--database says why it cannot read the file of %s, and prints no secret', async (parameter, message) => {
   const url = `postgres://shop:secret@127.0.0.1/orders?${parameter}`;
-  const error = await openDatabase({ url, schema: 'nestjs_stan' }).catch((error) => error);
+  const error = await openDatabase({ url, schema: 'nestjs_stan' }).catch((error: unknown) => error);
   expect(error).toBeInstanceOf(UsageError);
   expect(error.message).toMatch(message);
   expect(inspect(error)).not.toContain('secret');
