@@ -97,5 +97,5 @@ export function createForgetFixture(state: ForgetState) {
     stores: inboxCount === undefined ? [] : [{ read: query, write: query }],
   } as unknown as AdminContext;
   const run = (request: Partial<ForgetRequest> = {}) => forget(context, { service: 'orders', ...request });
-  return { run, read, removed, deleted, publish };
+  return { context, run, read, removed, deleted, publish };
 }

@@ -49,10 +49,11 @@ export interface Selection {
 }
 
 export async function resolveRequest(context: AdminContext, request: ForgetRequest): Promise<Wanted> {
-  const { service, subject: channel, durable, consumers = [], commandFlags: flags = [] } = request;
+  const { service, subject: channel, durable, records: withRecords } = request;
+  const { consumers = [], commandFlags: flags = [] } = request;
   const target = await findTarget(context, service, { subject: channel, prefersGroup: true });
   const selectors = target.groups.map((group, index) => ({ service: group, consumers: index === 0 ? consumers : [] }));
-  const records = request.records === true ? await countRecords(context, selectors) : undefined;
+  const records = withRecords === true ? await countRecords(context, selectors) : undefined;
   return { service, channel, durable, target, flags, selectors, records };
 }
 

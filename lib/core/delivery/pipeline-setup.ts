@@ -79,8 +79,8 @@ export interface DeliveryPipelineSetup {
   /** Whether the server is about to give a message to another member, so that its event must not start here. */
   readonly isRetired?: (message: DriverMessage) => boolean;
   /**
-   * Called before an event first runs in this process, if it has at least two redeliveries with no known cause. The
-   * event may have crashed earlier processes. Never throws.
+   * Called before an event first runs in this process, but only if it has at least two redeliveries with no known
+   * cause. The event may have crashed earlier processes. Never throws.
    */
   readonly onRepeatedDelivery?: (message: DriverMessage, crash: CrashLikelihood) => void;
 }

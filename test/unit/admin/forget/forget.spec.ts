@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ForgetRequest } from '../../../../lib/admin/api/forget.js';
+import { forget } from '../../../../lib/admin/forget/forget.js';
 import { encodePauses } from '../../../../lib/core/instances/pauses.js';
 import type { SubscriptionDetails } from '../../../../lib/core/reports/channel-info.js';
 import { createDeadLetterBytes } from '../../../support/dead-letters.js';
@@ -180,6 +181,15 @@ describe('the warning of forget about other groups', () => {
 describe('forget with an event store', () => {
   const clash = { subscriptions: [paid, durable('billing')], inboxCount: 1 };
   const handlers = [{ service: 'orders', subject: 'billing' }];
+
+  it('keeps the records if the caller reuses its request object during the call', async () => {
+    const { context, deleted } = createFixture({ inboxCount: 1 });
+    const request = { service: 'orders', records: false };
+    const result = forget(context, request);
+    request.records = true;
+    await result;
+    expect(deleted).toEqual([]);
+  });
 
   it('neither checks nor deletes records unless asked to', async () => {
     const { run, deleted } = createFixture({ ...clash, handlers });
