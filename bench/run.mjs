@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
-import { headlineCases } from './harness/headlines.mjs';
+import { isHeadlineCase } from './harness/headlines.mjs';
 import { publish } from './harness/published.mjs';
 import { describeMachine, formatControlTable, formatProfile, formatTables, formatVerdicts } from './harness/report.mjs';
 import { defaultMinutes, defaultSeconds, poolResults, runCase } from './harness/run-case.mjs';
@@ -13,7 +13,7 @@ const usage = `Usage: npm run bench -- [NAME...] [options]
 Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". Without one, runs the default set.
 
   --list        print the names of the cases
-  --headlines   run only the cases that the README shows
+  --headlines   run only the cases that the README shows, and their variants
   --except NAME leave out the cases whose name contains NAME
   --quick       a tenth of the events and one round: shows that the cases run, not how fast
   --rounds N    run exactly N rounds per case
@@ -38,7 +38,8 @@ async function main() {
   if (options.help) return console.log(usage);
   const allCases = await loadCases();
   const isIncluded = ({ name }) =>
-    (options.except === undefined || !name.includes(options.except)) && (!options.headlines || headlineCases.has(name));
+    (options.except === undefined || !name.includes(options.except)) &&
+    (!options.headlines || isHeadlineCase({ name }));
   const cases = selectCases(allCases, names, options.list).filter(isIncluded);
   if (options.list) return console.log(cases.map(describeCase).join('\n'));
 

@@ -17,7 +17,8 @@ const headlines = [
   ['a whole service, in batches of 100', 'graphile-worker', 'job-queues/loopback/self-batched', 'graphile-worker'],
 ];
 
-export const headlineCases = new Set(headlines.map(([, , name]) => name));
+/** The README's cases, and the variants whose rates a reader compares with theirs. */
+export const isHeadlineCase = ({ name }) => /^(job-queues|(stan|jetstream)\/(service|publish|deliver))\//.test(name);
 
 /** Separate runs differ by more than the rounds of one run. */
 export const minHeadlineRuns = 3;

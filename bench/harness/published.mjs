@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 
 import { formatChart } from './chart.mjs';
-import { formatHeadlines, headlineCases, minHeadlineRuns } from './headlines.mjs';
+import { formatHeadlines, isHeadlineCase, minHeadlineRuns } from './headlines.mjs';
 import { formatTables } from './report.mjs';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -15,19 +15,10 @@ const file = join(root, 'bench', 'results.jsonl');
 const chartFile = 'benchmarks.svg';
 const generated = /(?<=<!-- results -->\n)[^]*(?=<!-- \/results -->)/;
 
-/**
- * Replaces the published results of the cases that ran without an error, and regenerates the pages. All other cases keep
- * their results, as does a case of the README with too few runs.
- */
+/** Replaces the published results of the cases that ran, and regenerates the pages. Other cases keep their results. */
 export async function publish(cases, results) {
-  const latest = new Map(readPublished().map((result) => [result.name, result]));
-  for (const result of results) {
-    const { name, errors, skipped, runs = 1 } = result;
-    if (errors.length > 0 || skipped !== undefined) continue;
-    if (!headlineCases.has(name) || runs >= minHeadlineRuns) latest.set(name, result);
-    else
-      console.error(`${name} is not published: the README needs ${minHeadlineRuns} runs, got ${runs}; repeat --from`);
-  }
+  const all = [...readPublished(), ...selectPublishable(cases, results)];
+  const latest = new Map(all.map((result) => [result.name, result]));
   const published = cases
     .filter(({ name, onlyByName }) => !onlyByName && latest.has(name))
     .map(({ name, title }) => {
@@ -36,6 +27,21 @@ export async function publish(cases, results) {
     });
   writeFileSync(file, published.map((result) => `${JSON.stringify(result)}\n`).join(''));
   for (const [path, text] of await formatPages(published)) writeFileSync(path, text);
+}
+
+/** The results without an error. The headline cases are published all together or not at all. */
+export function selectPublishable(cases, results) {
+  const completed = results.filter(({ errors, skipped }) => errors.length === 0 && skipped === undefined);
+  const missing = cases
+    .filter((benchCase) => isHeadlineCase(benchCase) && !benchCase.onlyByName)
+    .map(({ name }) => name)
+    .filter((name) => !completed.some((result) => result.name === name && result.runs >= minHeadlineRuns));
+  if (missing.length === 0 || !completed.some(isHeadlineCase)) return completed;
+  console.error(
+    `The headline cases are not published: each needs ${minHeadlineRuns} runs, got fewer of ${missing.join(', ')}. ` +
+      'Pool runs of --headlines with --from.',
+  );
+  return completed.filter((result) => !isHeadlineCase(result));
 }
 
 export function readPublished() {
