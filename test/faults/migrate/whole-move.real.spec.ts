@@ -39,7 +39,8 @@ it.each(seeds.map((seed) => ({ seed, layout: layouts[seed % layouts.length] ?? '
     // The channels keep dropping old events, but retain each for much longer than any outage of a service or the
     // copier.
     const limits = pick(random, [[], ['-mm', '500'], ['-max_age', '15m']]);
-    const servers = await MoveServers.start(layout, limits);
+    // With its cache, a SQL store forgets acks in a restart [STAN-SQL-4]. Other stores ignore the flag.
+    const servers = await MoveServers.start(layout, [...limits, '--sql_no_caching']);
     const commands = new KilledCommands(servers.migration, random, pick(random, [0, hourMs, -hourMs]));
     const services = some(random, serviceNames, 3).map((name, index) => {
       const hasGroup = index > 0;

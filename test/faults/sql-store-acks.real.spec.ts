@@ -1,0 +1,47 @@
+import type { Message } from 'node-nats-streaming';
+import { expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { ServerDatabase } from '../support/postgres/server-database.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { connectRawClient } from '../support/raw-client.js';
+import { startRealServer } from '../support/real-server.js';
+import { eventually } from '../support/wait.js';
+
+const postgres = usePostgres();
+
+it.each([
+  ['forgets an ack behind an unacked event', [], 3],
+  ['keeps that ack with --sql_no_caching', ['--sql_no_caching'], 2],
+])('[STAN-SQL-4] a restart of the SQL store %s', async (_, flags, pendingAfterRestart) => {
+  const database = await ServerDatabase.create(postgres.url);
+  cleanUpAfterTest(() => database.drop());
+  const server = await startRealServer({ store: 'given', args: [...database.flags, ...flags] });
+  const countPending = async () => {
+    const response = await fetch(`${server.monitoringUrl}/streaming/channelsz?channel=orders&subs=1`);
+    return (await response.json()).subscriptions[0].pending_count;
+  };
+  const client = await connectRawClient(server);
+  for (let count = 0; count < 3; count += 1) await client.publish('orders', '{}');
+
+  const options = client.stan.subscriptionOptions().setDurableName('billing').setDeliverAllAvailable();
+  const received: Message[] = [];
+  client.stan
+    .subscribe('orders', options.setManualAckMode(true).setMaxInFlight(2).setAckWait(600_000))
+    .on('message', (message: Message) => received.push(message));
+  const waitUntilStored = async (count: number) => {
+    await eventually(() => received.length === count);
+    // The server flushes a channel's subscriptions before it acks a publish.
+    await client.publish('orders', '{}');
+  };
+  await waitUntilStored(2);
+  received[0].ack();
+  await waitUntilStored(3);
+  received[2].ack();
+  await waitUntilStored(4);
+  await client.close();
+  expect(await countPending()).toBe(2);
+
+  await server.stop();
+  await server.start();
+  expect(await countPending()).toBe(pendingAfterRestart);
+});
