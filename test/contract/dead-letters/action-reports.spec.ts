@@ -104,16 +104,19 @@ contract(
       const { service } = await startOrders([undefined, undefined]);
       const timeMs = 3_000;
       const { deadLetters } = createAdmin({ clientId: fresh('admin'), limits: { timeMs } });
-      const isEditing = latch();
+      const [isEditing, isEdited] = [latch(), latch()];
       const edit = async (payload: Buffer) => {
         isEditing.open();
-        await quietFor(timeMs);
+        await isEdited.promise;
         return payload;
       };
       const first = deadLetters.replay({ service, sequences: [1], edit });
       await isEditing.promise;
+      const second = deadLetters.replay({ service, sequences: [2] });
+      await quietFor(timeMs);
+      isEdited.open();
       const warnings = [expect.stringContaining('waiting for the lock')];
-      expect(await deadLetters.replay({ service, sequences: [2] })).toMatchObject({ done: 0, remaining: 1, warnings });
+      expect(await second).toMatchObject({ done: 0, remaining: 1, warnings });
       expect(await first).toMatchObject({ done: 1 });
     });
 
