@@ -82,13 +82,14 @@ export function openHistory(path: string): (fact: HistoryFact, at?: number) => v
   };
 }
 
-/** Reads what all processes have written; a last line that a killed process left unfinished is dropped. */
+/** Reads what all processes have written; a record that a killed process left unfinished is dropped. */
 export async function readHistory(path: string): Promise<HistoryRecord[]> {
   if (!existsSync(path)) return [];
   const history: HistoryRecord[] = [];
   // Line by line, because a ten-minute history exceeds the maximum string length.
   for await (const line of createInterface({ input: createReadStream(path), crlfDelay: Infinity })) {
-    if (line.startsWith('{') && line.endsWith('}')) history.push(JSON.parse(line) as HistoryRecord);
+    // SIGKILL can cut a write short, and the next process then appends to that line.
+    if (line.endsWith('}')) history.push(JSON.parse(line.slice(line.lastIndexOf('{"at":'))) as HistoryRecord);
   }
   return history;
 }
