@@ -3,6 +3,7 @@ import { formatShellCommand } from '../../core/errors/shell-command.js';
 import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { formatAge, formatBytes, formatCount, formatDuration } from '../../core/util/format.js';
+import { adviseStepDown } from '../../drivers/jetstream/delayed/schedule.js';
 import { expiresEarly, ownStreams } from '../../drivers/jetstream/own-stream-table.js';
 import type { StreamPurpose } from '../../drivers/jetstream/own-stream-table.js';
 import { isControlSubject } from '../shared/internal-subscriptions.js';
@@ -26,11 +27,12 @@ export function checkSingleReplicas(snapshot: Snapshot): Observation[] {
     .filter(({ replicas }) => replicas === 1)
     .map(({ about, title, name, purpose }) => {
       const effect = `it is unavailable while that server is down${purpose === undefined ? '' : `, so ${ownStreams[purpose].loss}`}`;
+      const followUp = purpose === 'delayed' ? `; ${adviseStepDown(name)}` : '';
       return {
         ...about,
         finding: `${title} has one replica in a cluster`,
-        remedy: `${effect}: ${formatShellCommand('nats stream edit', [name], ['--replicas 3'])}`,
-        advice: `${effect}: give it three replicas`,
+        remedy: `${effect}: ${formatShellCommand('nats stream edit', [name], ['--replicas 3'])}${followUp}`,
+        advice: `${effect}: give it three replicas${followUp && ', and then a new leader'}`,
       };
     });
 }

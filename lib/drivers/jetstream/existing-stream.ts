@@ -1,6 +1,7 @@
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/util/clock.js';
+import { adviseStepDown, hasDelayedEvents } from './delayed/schedule.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
 import { createStreamConfig, findDeclared } from './stream-config.js';
@@ -30,6 +31,8 @@ export interface StreamDifference {
   /** The update that would apply the option. */
   readonly change: Partial<StreamConfig>;
   readonly flag: string;
+  /** What an operator must do after the update, as the end of a sentence. */
+  readonly followUp?: string;
   /** The update only raises a limit or adds subjects, so it deletes no events. */
   readonly isRaise: boolean;
 }
@@ -56,12 +59,14 @@ export function compareLimit(
   const { setting, unit, flag } = limits[option];
   const { [setting]: found = 0 } = existing;
   if (wanted === undefined || wanted === found) return undefined;
+  const needsStepDown = option === 'replicas' && found === 1 && hasDelayedEvents(existing);
   return {
     option,
     wanted: wanted / unit,
     existing: found > 0 ? found / unit : 'no limit',
     change: { [setting]: wanted },
     flag: flag(wanted / unit),
+    ...(needsStepDown && { followUp: `; after that edit, ${adviseStepDown(existing.name)}` }),
     isRaise: found > 0 && (wanted <= 0 || wanted > found),
   };
 }
@@ -93,6 +98,7 @@ export function toWarning(
     : '';
   const why = reason === undefined ? '' : `it could not be changed: ${reason}; `;
   const update = existing === 'keep' && deletes === '' ? "set existing: 'update', or " : '';
-  const advice = `${why}${update}run "nats stream edit ${name} ${flags.join(' ')}"${deletes}, or leave the options out`;
+  const followUps = differences.map(({ followUp = '' }) => followUp).join('');
+  const advice = `${why}${update}run "nats stream edit ${name} ${flags.join(' ')}"${deletes}, or leave the options out${followUps}`;
   return new UnusedStreamOptionsError(name, pick('wanted'), { existing: pick('existing'), advice });
 }

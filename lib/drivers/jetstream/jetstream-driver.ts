@@ -124,8 +124,9 @@ export class JetStreamDriver implements Driver {
     this.inboxPrefix = getInboxPrefix(options);
     const onWarning = (error: StanError): void => this.reconnector.emit({ type: 'warning', error });
     const mappings = new SubjectMappings(() => this.flushedConnection(), `${this.inboxPrefix}.${this.id}.trace.`);
-    const own = new OwnStreams(this.api, jetstream, onWarning);
-    this.streams = new JetStreamStreams(this.api, jetstream, mappings, own, onWarning);
+    const streamHost = { stopped: this.reconnector.stopped, onWarning };
+    const own = new OwnStreams(this.api, jetstream, streamHost);
+    this.streams = new JetStreamStreams(this.api, jetstream, mappings, own, streamHost);
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
       reconnector: this.reconnector,
       timeoutMs: options.connectTimeoutMs,

@@ -1,8 +1,8 @@
 import type { ChannelPurpose } from '../../core/driver/driver.js';
-import type { StanError } from '../../core/errors/base.js';
 import { errorText } from '../../core/errors/describe.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
 import { changeStream } from './change-stream.js';
+import type { StreamChangeHost } from './change-stream.js';
 import { hasForeignSources } from './delayed/schedule.js';
 import { escapeName } from './escape-name.js';
 import { findDifferences, toWarning } from './existing-stream.js';
@@ -73,7 +73,7 @@ export class JetStreamStreams {
     private readonly options: ResolvedJetStreamOptions,
     readonly mappings: SubjectMappings,
     readonly own: OwnStreams,
-    private readonly onWarning: (error: StanError) => void,
+    private readonly host: StreamChangeHost,
   ) {}
 
   /** The cached stream of a subject, even if it is stale. */
@@ -298,13 +298,13 @@ export class JetStreamStreams {
     if (this.options.existing === 'update' && raises.length > 0) {
       const changes = Object.assign({}, ...raises.map(({ change }) => change)) as Partial<StreamConfig>;
       try {
-        updated = await changeStream(this.api, config, changes);
+        updated = await changeStream(this.api, config, changes, this.host);
       } catch (error) {
         reason = errorText(error);
       }
     }
     const remaining = findDifferences(this.options, subject, updated);
-    if (remaining.length > 0) this.onWarning(toWarning(name, remaining, this.options, reason));
+    if (remaining.length > 0) this.host.onWarning(toWarning(name, remaining, this.options, reason));
     this.own.onEventStream(updated);
     return updated;
   }

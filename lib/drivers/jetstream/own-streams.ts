@@ -6,6 +6,7 @@ import { nsPerMs } from '../../core/util/clock.js';
 import { formatCount, formatDuration } from '../../core/util/format.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import { changeStream } from './change-stream.js';
+import type { StreamChangeHost } from './change-stream.js';
 import { compareLimit, limits, toWarning } from './existing-stream.js';
 import type { StreamDifference } from './existing-stream.js';
 import { isAlreadyExists, JetStreamApiError } from './jetstream-api.js';
@@ -24,7 +25,7 @@ export class OwnStreams {
   constructor(
     private readonly api: JetStreamApi,
     private readonly options: ResolvedJetStreamOptions,
-    private readonly onWarning: (error: StanError) => void,
+    private readonly host: StreamChangeHost,
   ) {}
 
   onEventStream({ num_replicas: replicas = 1 }: StreamConfig): void {
@@ -61,7 +62,7 @@ export class OwnStreams {
         // An update replaces the whole configuration, and the caller's copy may be older than another change.
         ({ config } = await this.api.streamInfo(config.name));
         const change = compare(config).find((difference) => difference.option === option)?.change;
-        if (change !== undefined) config = await changeStream(this.api, config, change);
+        if (change !== undefined) config = await changeStream(this.api, config, change, this.host);
       } catch (error) {
         failures.set(option, errorText(error));
       }
@@ -76,7 +77,7 @@ export class OwnStreams {
   }
 
   private warnOnce(error: StanError): void {
-    if (this.warnings.allows(error.message)) this.onWarning(error);
+    if (this.warnings.allows(error.message)) this.host.onWarning(error);
   }
 }
 
@@ -130,13 +131,13 @@ function findDifferences(
 
 function toRiskWarning(
   name: string,
-  { risk = '', flag }: OwnDifference,
+  { risk = '', flag, followUp = '' }: OwnDifference,
   { streams, existing }: ResolvedJetStreamOptions,
   failure: string | undefined,
 ): SubscribeFailedError {
   const reason = failure === undefined ? risk : `${risk}; it could not be changed: ${failure}`;
   const mayUpdate = streams === 'create' && existing === 'keep' && failure === undefined;
   const command = formatShellCommand('nats stream edit', [name], [flag]);
-  const advice = `before the next server restart, ${mayUpdate ? "set existing: 'update', or " : ''}run "${command}"`;
+  const advice = `before the next server restart, ${mayUpdate ? "set existing: 'update', or " : ''}run "${command}"${followUp}`;
   return new SubscribeFailedError(name, reason, { about: `the stream "${name}" is at risk`, advice });
 }

@@ -1,6 +1,7 @@
+import { formatShellCommand } from '../../../core/errors/shell-command.js';
 import { escapeName } from '../escape-name.js';
 import { decodeHeaders, holds, unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi, StoredEvent, StreamConfig } from '../jetstream-api.js';
+import type { JetStreamApi, StoredEvent, StreamConfig, StreamSource } from '../jetstream-api.js';
 import { ttlName } from '../nats-headers.js';
 
 /** A delayed event is stored as a schedule on `_later.<subject>.<id>`. */
@@ -50,7 +51,12 @@ export async function getSchedule(api: JetStreamApi, stream: string, subject: st
 }
 
 export function getDueTime(event: StoredEvent): string {
-  return /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1] ?? event.message.time;
+  return findDueTime(event) ?? event.message.time;
+}
+
+/** Undefined for a message of another client, such as a repeating schedule. */
+export function findDueTime(event: StoredEvent): string | undefined {
+  return /^Nats-Schedule: @at (\S+)/m.exec(decodeHeaders(event))?.[1];
 }
 
 /** Whether this is the stream that stores delayed events. No service reads from it. */
@@ -58,8 +64,26 @@ export function isScheduleStream(config: Pick<StreamConfig, 'subjects'>): boolea
   return holds(config, toScheduleSubject('any', 'id')) && holds(config, toDueSubject('any'));
 }
 
+/** Whether a stream stores delayed events, or receives them when they are due. */
+export function hasDelayedEvents(config: StreamConfig): boolean {
+  return isScheduleStream(config) || (config.sources ?? []).some(isDueSource);
+}
+
 /** Whether a stream sources anything besides its own due events. */
 export function hasForeignSources({ sources = [] }: Pick<StreamConfig, 'sources'>): boolean {
-  const isDue = ({ src }: { readonly src: string }): boolean => src.startsWith(`${duePrefix}.`);
-  return sources.some(({ subject_transforms: transforms }) => transforms?.every(isDue) !== true);
+  return !sources.every(isDueSource);
+}
+
+function isDueSource({ subject_transforms: transforms }: StreamSource): boolean {
+  return transforms?.every(({ src }) => src.startsWith(`${duePrefix}.`)) === true;
+}
+
+/** The command that releases the delayed events of a replicated stream: a new leader restarts sources and schedules. */
+export function formatStepDown(stream: string): string {
+  return formatShellCommand('nats stream cluster step-down', [stream]);
+}
+
+/** The advice that follows raising the replicas of a stream with delayed events from one. */
+export function adviseStepDown(stream: string): string {
+  return `once its replicas are current, run "${formatStepDown(stream)}"`;
 }

@@ -44,7 +44,11 @@ it('says what the loss of an own stream with one replica costs', () => {
   const channels = [channel('a:waiting.>', {}, { replicas: 1 })];
   expect(find('single-replica', { channels, delayedStream: { ...later, replicas: 1 } })).toMatchObject([
     { remedy: expect.stringContaining('handlers with perSecond stop') },
-    { remedy: expect.stringMatching(/delayed events are neither.*nats stream edit later --replicas 3/) },
+    {
+      remedy: expect.stringMatching(
+        /delayed events are neither.*nats stream edit later --replicas 3; .*step-down later/,
+      ),
+    },
   ]);
 });
 

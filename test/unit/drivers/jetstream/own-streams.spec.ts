@@ -21,7 +21,8 @@ function setUp(purpose, { stream = {}, ...options }: Record<string, unknown>, se
   const given = { ...(stream as object), given: Object.keys(stream as object) };
   const resolved = { streams: 'create', existing: 'keep', ...options, stream: given };
   const warnings: string[] = [];
-  const own = new OwnStreams(api as never, resolved as never, ({ message }) => void warnings.push(message));
+  const host = { stopped: new AbortController().signal, onWarning: ({ message }) => void warnings.push(message) };
+  const own = new OwnStreams(api as never, resolved as never, host);
   return { own, server, warnings, reconcile: (replicas?: number) => own.reconcile(purpose, server.config, replicas) };
 }
 
@@ -96,4 +97,13 @@ describe('the max_age that earlier releases gave to the stream of delayed events
         'older than that; before the next server restart, run "nats stream edit own --max-age=0s"',
     ]);
   });
+});
+
+it.each([
+  ['has fewer replicas than the option', { stream: { replicas: 3 } }, undefined],
+  ['has fewer replicas than the events', { streams: 'require' }, 3],
+])('advises a step-down after the edit if the stream of delayed events %s', async (_, options, eventReplicas) => {
+  const { reconcile, warnings } = setUp('delayed', options, { subjects: ['_later.>', '_due.>'] });
+  await reconcile(eventReplicas);
+  expect(warnings).toEqual([expect.stringMatching(/edit own --replicas=3.*"nats stream cluster step-down own"$/)]);
 });
