@@ -357,6 +357,24 @@ contract(
         },
       );
 
+      it.runIf(t.name === 'embedded-jetstream')(
+        'reports nothing after a time in the past, a cancel or a replacement (needs a virtual clock)',
+        async () => {
+          const { subject } = await setUp();
+          const { seen, audit, server, log } = await subscribe(subject);
+          const client = await t.client();
+          await client.emitAsync(subject, 'past', { at: new Date(0) });
+          for (const id of ['cancelled', 'replaced']) await client.emitAsync(subject, id, { id, delayMs: 20_000 });
+          await client.cancel(subject, 'cancelled');
+          await client.emitAsync(subject, 'replacement', { id: 'replaced', delayMs: hourMs });
+          await advanceUntil(() => expect(seen).toEqual(['past']));
+          await t.broker.advance(90_000);
+          await audit();
+          expect([seen, server.problems(), await doctor()]).toEqual([['past'], [], []]);
+          expect(log.filter(({ text }) => text.includes('delayed events'))).toEqual([]);
+        },
+      );
+
       it('does not lose a replacement, or deliver a cancelled event, when the old ones are just firing', async () => {
         const { subject } = await setUp();
         const { seen } = await subscribe(subject);

@@ -3,8 +3,10 @@ import { getMinAckFloor } from '../ack-floor.js';
 import { configurationError, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
 import type { DueSource } from './due-sources.js';
-import { schedulePrefix, toDueSubject, toEventSubject } from './schedule.js';
-import { assertDeliversDelayed } from './server-support.js';
+import { findDueTime, formatStepDown, schedulePrefix, toDueSubject, toEventSubject } from './schedule.js';
+import { afterRepair, assertDeliversDelayed } from './server-support.js';
+
+const maxOverdueMs = 30_000;
 
 export interface DeliveryCheck {
   readonly api: JetStreamApi;
@@ -15,8 +17,9 @@ export interface DeliveryCheck {
 }
 
 /**
- * Checks that the delayed events of a subject or pattern will reach a stream, and that no due event has been waiting for its
- * ack for 30 s. Resolves with false if there are no such events. Rejects with a `JetStreamApiError` that names the problem.
+ * Checks that the delayed events of a subject or pattern will reach a stream, that no due event has been waiting for its ack
+ * for 30 s, and that the oldest stored schedule is not 30 s overdue. Resolves with false if there are no such events. Rejects
+ * with a `JetStreamApiError` that names the problem.
  */
 export async function checkDelivery(check: DeliveryCheck, pattern: string): Promise<boolean> {
   const { api, later } = check;
@@ -28,8 +31,8 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
   const schedule = await getNext(`${schedulePrefix}.${pattern}${pattern.endsWith('>') ? '' : '.*'}`, 1);
   let due = await getNext(toDueSubject(pattern), 1);
   if (due === undefined) {
-    if (schedule !== undefined) await findSource(check, toEventSubject(schedule.subject));
-    return schedule !== undefined;
+    if (schedule === undefined) return false;
+    await findSource(check, toEventSubject(schedule.subject));
   }
   while (due !== undefined) {
     const { target, consumer } = await findSource(check, toEventSubject(due.subject));
@@ -42,19 +45,47 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
     }
     due = await getNext(toDueSubject(pattern), ackFloor + 1);
   }
+  if (schedule !== undefined) assertNotOverdue(later, schedule);
   return true;
+}
+
+/**
+ * A leader never retries a schedule that it could not store when it fired, as while the store is full.
+ * Source: nats-server 2.15.2 server/scheduler.go (markInflight).
+ */
+function assertNotOverdue(later: StreamInfo, message: StoredEvent['message']): void {
+  const dueAt = findDueTime({ message });
+  if (dueAt === undefined) return;
+  // An event may be emitted with a time in the past.
+  const overdueMs = Date.parse(later.ts ?? '') - Math.max(Date.parse(dueAt), Date.parse(message.time));
+  if (overdueMs >= maxOverdueMs) {
+    const { name } = later.config;
+    throw configurationError(
+      `the server has not released event ${message.seq} of "${name}", due since ${dueAt}`,
+      `make sure that the server has free space, and then ${describeRelease(later, later)}; the events are kept in "${name}"`,
+    );
+  }
+}
+
+/** A stream with one replica accepts a step-down, but ignores it. */
+function describeRelease({ config, cluster }: StreamInfo, later: StreamInfo): string {
+  if ((config.num_replicas ?? 1) > 1) return `run "${formatStepDown(config.name)}"`;
+  return afterRepair(
+    later.config,
+    `restart the server${cluster?.name === undefined ? '' : ` "${cluster.leader ?? ''}"`}`,
+  );
 }
 
 /** Events that come just under a second apart are acked only once `max_ack_pending` of them are pending. */
 function getStallTimeoutMs({ config }: ConsumerInfo): number {
-  return Math.max(30, config.max_ack_pending + 10) * 1_000;
+  return Math.max(maxOverdueMs, (config.max_ack_pending + 10) * 1_000);
 }
 
-async function findSource(check: DeliveryCheck, subject: string): Promise<DueSource & { readonly target: string }> {
+async function findSource(check: DeliveryCheck, subject: string): Promise<DueSource & { readonly target: StreamInfo }> {
   assertDeliversDelayed(check.version, check.later.config);
   const target = await check.api.findStream(subject);
   if (target === undefined) throw toNoStreamError(check.later, subject);
-  return { ...(await check.getSource(target, subject)), target: target.config.name };
+  return { ...(await check.getSource(target, subject)), target };
 }
 
 export function toNoStreamError({ config: { name } }: StreamInfo, subject: string): JetStreamApiError {
@@ -68,10 +99,11 @@ export function toNoStreamError({ config: { name } }: StreamInfo, subject: strin
   );
 }
 
-function toStalledError({ later }: DeliveryCheck, target: string, due: StoredEvent['message']): JetStreamApiError {
-  const { name } = later.config;
+function toStalledError({ later }: DeliveryCheck, stream: StreamInfo, due: StoredEvent['message']): JetStreamApiError {
+  const [name, target] = [later.config.name, stream.config.name];
   return configurationError(
     `the stream "${target}" has not stored event ${due.seq} of "${name}", due since ${due.time}, and later ones are queued behind it`,
-    `check the max_msg_size and the limits of "${target}" and the server's log; the events are kept in "${name}"`,
+    `check the max_msg_size and the limits of "${target}" and the server's log; if they are fine, ` +
+      `${describeRelease(stream, later)}; the events are kept in "${name}"`,
   );
 }
