@@ -7,7 +7,10 @@ part_stack-oldest() { run tests node scripts/test-versions.mjs stack-oldest; }
 part_stack-common() { run tests node scripts/test-versions.mjs stack-common; }
 part_stack-recent() { run tests node scripts/test-versions.mjs stack-recent; }
 part_stack-newest() { run tests node scripts/test-versions.mjs stack-newest; }
-part_delayed-events() { run tests node scripts/test-versions.mjs delayed-events; }
+part_delayed-events() {
+  run tests node scripts/test-versions.mjs delayed-events
+  run ledger npx vitest run --project stress test/stress/delayed-events
+}
 part_peers() { run tests node scripts/test-versions.mjs 'peers-.*'; }
 part_libraries() { run tests node scripts/test-versions.mjs 'libraries-.*'; }
 

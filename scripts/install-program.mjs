@@ -5,6 +5,7 @@ import { join } from 'node:path';
 const programs = {
   stan: { file: 'nats-streaming-server', module: 'github.com/nats-io/nats-streaming-server' },
   nats: { file: 'nats-server', module: 'github.com/nats-io/nats-server/v2' },
+  'nats-cli': { file: 'nats', module: 'github.com/nats-io/natscli/nats' },
   'stan-bench': { file: 'stan-bench', module: 'github.com/nats-io/stan.go/examples/stan-bench' },
   node: { file: 'node', conda: 'nodejs' },
   postgres: { file: 'postgres', conda: 'postgresql' },

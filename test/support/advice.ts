@@ -1,5 +1,6 @@
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
+import type { NatsConnection } from '@nats-io/transport-node';
 import type { Finding, StanAdmin } from 'nestjs-stan/admin';
 import { expect } from 'vitest';
 import type { TestBroker } from './brokers.js';
@@ -47,6 +48,7 @@ async function runNats({ url }: Broker, [noun, verb, stream = '', argument = '',
     const { streams, consumers } = await jetstreamManager(connection, { timeout: patiently.timeoutMs });
     const action = `${noun} ${verb} ${argument}`;
     if (action.startsWith('consumer rm ')) await consumers.delete(stream, argument);
+    else if (`${verb} ${stream}` === 'cluster step-down') await stepDown(connection, argument);
     else if (action === 'stream purge --subject') await streams.purge(stream, { filter: value });
     else if (action === 'stream edit --replicas') await streams.update(stream, { num_replicas: Number(value) });
     else if (action === 'stream edit --max-age') await streams.update(stream, { max_age: parseInt(value) * 1e9 });
@@ -54,6 +56,13 @@ async function runNats({ url }: Broker, [noun, verb, stream = '', argument = '',
   } finally {
     await connection.close();
   }
+}
+
+async function stepDown(connection: NatsConnection, stream: string): Promise<void> {
+  const reply = await connection.request(`$JS.API.STREAM.LEADER.STEPDOWN.${stream}`, '', {
+    timeout: patiently.timeoutMs,
+  });
+  expect(reply.json()).toMatchObject({ success: true });
 }
 
 /** Starts a healthy service. Its `emit()` publishes to the subject, and records what the service must handle. */

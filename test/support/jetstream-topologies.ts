@@ -1,4 +1,5 @@
 // JetStream topologies for the nemesis: one server, or a cluster with three replicas per stream.
+import { appendFileSync } from 'node:fs';
 import { fresh } from './fresh.js';
 import { createJetStreamMonitor } from './jetstream-broker.js';
 import type { BrokerMonitor } from './monitoring.js';
@@ -27,14 +28,19 @@ export async function startJetStreamSingle(): Promise<JetStreamTopology> {
   };
 }
 
-/** Starts a three-node cluster, and resolves once it has a leader. */
-export async function startJetStreamCluster(subject: string): Promise<JetStreamTopology> {
+/** Starts a three-node cluster, and resolves once it has a leader. `config` is added to each server's configuration. */
+export async function startJetStreamCluster(
+  subject: string,
+  { config = '', binary }: { readonly config?: string; readonly binary?: string } = {},
+): Promise<JetStreamTopology> {
   const names = ['a', 'b', 'c'] as const;
   const mesh = await Mesh.create(names.length, { isFull: true });
   const nodes = await Promise.all(
-    names.map((name, index) =>
-      startRealServer({ kind: 'jetstream', args: ['-c', mesh.configOf(index), '--name', name] }),
-    ),
+    names.map((name, index) => {
+      const path = mesh.configOf(index);
+      appendFileSync(path, config);
+      return startRealServer({ kind: 'jetstream', binary, args: ['-c', path, '--name', name] });
+    }),
   );
   const nodeOf = (name: string | undefined): RealServer | undefined => nodes.find((_, index) => names[index] === name);
   const leader = async (): Promise<RealServer> =>

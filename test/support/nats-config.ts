@@ -10,10 +10,10 @@ export async function startNatsWithConfig(config: string) {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-stan-nats-'));
   cleanUpAfterTest(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, 'nats.conf'), config);
-  const { url, pid } = await startRealServer({ kind: 'jetstream', args: ['-c', join(folder, 'nats.conf')] });
+  const server = await startRealServer({ kind: 'jetstream', args: ['-c', join(folder, 'nats.conf')] });
   const reload = (changed: string) => {
     writeFileSync(join(folder, 'nats.conf'), changed);
-    process.kill(pid!, 'SIGHUP');
+    process.kill(server.pid!, 'SIGHUP');
   };
-  return { url, clusterId: 'none', driver: jetstream(), reload };
+  return { url: server.url, clusterId: 'none', driver: jetstream(), reload, server };
 }

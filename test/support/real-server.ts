@@ -17,6 +17,8 @@ export type ServerKind = 'stan' | 'jetstream';
 export interface RealServerOptions {
   /** @defaultValue 'stan' */
   readonly kind?: ServerKind;
+  /** The path of another version of the server, which `upgrade()` replaces. */
+  readonly binary?: string | undefined;
   /** Runs nats-server with core NATS only. @defaultValue false */
   readonly withoutJetStream?: boolean;
   /** `given`: configured by `args`. @defaultValue 'file' in a temporary folder, or a database with `TEST_STORE=sql` */
@@ -106,7 +108,7 @@ export async function startRealServer(options: RealServerOptions = {}): Promise<
   const { kind = 'stan' } = options;
   if (process.env['TEST_BROKERS'] === 'embedded-jetstream')
     TestRunner.getCurrentTest()?.context.skip('starts a real server of its own, so it runs in contract-jetstream');
-  const binary = findRealServer(kind);
+  const binary = options.binary ?? findRealServer(kind);
   if (!binary) throw new Error(`no ${binaries[kind].name}: run \`npm run server:install\` (needs Go)`);
   const server = new RealServer(binary, options, options.port ?? (await freePort()), await freePort());
   cleanUpAfterTest(() => server.close());

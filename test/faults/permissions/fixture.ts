@@ -30,7 +30,7 @@ export function readTable(heading: string): string[][] {
   return rows.slice(2).map((row) => row.split('|').slice(1, -1));
 }
 
-function toPermissions(rows: readonly string[][], inboxPrefix: string, api: string) {
+export function toPermissions(rows: readonly string[][], inboxPrefix: string, api: string) {
   const placeholders = { '<events>': 'order.>', '<requests>': 'price.get', '_INBOX.>': `${inboxPrefix}.>` };
   const readColumn = (column: number) =>
     rows
