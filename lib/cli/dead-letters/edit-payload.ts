@@ -34,9 +34,10 @@ export async function editPayload(
   { env }: Pick<CliIo, 'env'>,
   maxBytes = Infinity,
 ): Promise<EditedPayload> {
-  const editor = readVariable(env, 'VISUAL') ?? readVariable(env, 'EDITOR');
+  const variable = readVariable(env, 'VISUAL') === undefined ? 'EDITOR' : 'VISUAL';
+  const editor = readVariable(env, variable);
   if (editor === undefined || editor.trim() === '')
-    throw new UsageError('--edit needs an editor: set EDITOR, for example to "vi"');
+    throw new UsageError(`--edit needs an editor: ${describeRemedy(variable)}`);
   const payload = readPayload(bytes);
   if (payload.kind === 'binary') throw new CommandError('the payload is not UTF-8 text, so it cannot be edited');
   const isJson = payload.kind === 'json';
@@ -48,7 +49,7 @@ export async function editPayload(
   try {
     const file = join(folder, isJson ? 'payload.json' : 'payload.txt');
     await writeFile(file, shown, { mode: 0o600 });
-    await runEditor(editor, file);
+    await runEditor(editor, variable, file);
     const { size } = await stat(file);
     // The file may be indented, and in UTF-16.
     const isTooLarge = size > 2 * (Buffer.byteLength(shown) + maxBytes);
@@ -72,11 +73,23 @@ export async function editPayload(
   }
 }
 
-async function runEditor(editor: string, file: string): Promise<void> {
+async function runEditor(editor: string, variable: string, file: string): Promise<void> {
   // EDITOR may have arguments, such as "code --wait", so a shell runs it, as git does.
-  const child = spawn('/bin/sh', ['-c', `${editor} "$1"`, editor, file], { stdio: 'inherit' });
-  const [code] = (await once(child, 'exit')) as [number | null];
-  if (code !== 0) throw new CommandError(`the editor exited with code ${String(code)}; nothing was sent`);
+  const child =
+    process.platform === 'win32'
+      ? spawn(`${editor} "${file}"`, { stdio: 'inherit', shell: true })
+      : spawn('/bin/sh', ['-c', `${editor} "$1"`, editor, file], { stdio: 'inherit' });
+  const [code] = (await once(child, 'exit').catch((cause: unknown) => {
+    throw new CommandError(`cannot start the editor "${editor}": ${errorText(cause)}; nothing was sent`, { cause });
+  })) as [number | null];
+  // The codes of sh and cmd for an unknown command. cmd may also exit with 1, after printing the reason.
+  if (code === 127 || code === 9009)
+    throw new CommandError(`the editor "${editor}" was not found: ${describeRemedy(variable)}; nothing was sent`);
+  if (code !== 0) throw new CommandError(`the editor "${editor}" exited with code ${String(code)}; nothing was sent`);
+}
+
+function describeRemedy(variable: string): string {
+  return `set ${variable}, for example to "${process.platform === 'win32' ? 'notepad' : 'vi'}"`;
 }
 
 function decodeSaved(saved: Buffer): string | undefined {

@@ -1,7 +1,10 @@
 // @module-tag slow
-import { readFile } from 'node:fs/promises';
-import { describe, expect, it } from 'vitest';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, expect, it, vi } from 'vitest';
 import { editPayload } from '../../../../lib/cli/dead-letters/edit-payload.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
 
 const edit = async (payload: string, editor: string) => {
   const edited = await editPayload(Buffer.from(payload), { env: { EDITOR: editor } });
@@ -59,5 +62,51 @@ describe('an edited payload', () => {
     await expect(readFile(edited.file, 'utf8')).resolves.toBe('{\n  "id": 1,\n}\n');
     await edited.discard();
     await expect(readFile(edited.file)).rejects.toThrow('ENOENT');
+  });
+});
+
+describe('the editor', () => {
+  /** Node starts a Windows command with the program in `comspec`. This returns its path, where no file exists yet. */
+  async function pretendWindows(): Promise<string> {
+    const folder = await mkdtemp(join(tmpdir(), 'comspec-'));
+    const { platform } = process;
+    cleanUpAfterTest(() => {
+      Object.defineProperty(process, 'platform', { value: platform });
+      vi.unstubAllEnvs();
+      return rm(folder, { recursive: true });
+    });
+    Object.defineProperty(process, 'platform', { value: 'win32' });
+    vi.stubEnv('comspec', join(folder, 'shell'));
+    return join(folder, 'shell');
+  }
+
+  it.each([
+    ['is not installed', 'no-such-editor --wait', 'the editor "no-such-editor --wait" was not found: set EDITOR'],
+    ['fails', 'false', 'the editor "false" exited with code 1; nothing was sent'],
+  ])('is named in the error if it %s', async (_condition, editor, message) => {
+    await expect(edit('a', editor)).rejects.toMatchObject({
+      name: 'CommandError',
+      message: expect.stringContaining(message),
+    });
+  });
+
+  it('is to be corrected in VISUAL if that variable has named it', async () => {
+    const env = { VISUAL: 'no-such-editor', EDITOR: 'true' };
+    await expect(editPayload(Buffer.from('a'), { env })).rejects.toThrow('was not found: set VISUAL');
+  });
+
+  it("on Windows, runs in the system's shell, with its arguments and the quoted file", async () => {
+    // Writes its command line into the file that the line names.
+    const script = '#!/bin/sh\nfile=${2#*\\"}\nprintf %s "$2" >"${file%\\"}"';
+    await writeFile(await pretendWindows(), script, { mode: 0o755 });
+    expect(await edit('a', 'an-editor --wait')).toMatch(/^an-editor --wait ".+payload\.txt"$/);
+  });
+
+  it('is reported without a stack if its shell cannot start', async () => {
+    await pretendWindows();
+    await expect(edit('a', 'an-editor')).rejects.toMatchObject({
+      name: 'CommandError',
+      message: expect.stringMatching(/^cannot start the editor "an-editor": .*ENOENT/),
+    });
   });
 });
