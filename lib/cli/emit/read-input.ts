@@ -21,6 +21,11 @@ const maxInputBytes = 64_000_000;
 export async function readInput(argument: string | undefined, file: string | undefined, io: CliIo): Promise<Input> {
   if (argument !== undefined && file !== undefined)
     throw new UsageError('pass the payload either as an argument or with --file, not both');
+  if (argument?.startsWith("'") === true)
+    throw new UsageError(
+      "the argument is not valid JSON: it begins with a single quote, which Windows' cmd does not remove; nothing was " +
+        String.raw`sent. In cmd, write it like "{\"id\":1}", or use --file`,
+    );
   if (argument !== undefined && argument !== '-') return { source: 'the argument', bytes: Buffer.from(argument) };
   if (file !== undefined && file !== '-')
     return readStream(createReadStream(file), redactSecrets(file)).catch((error: unknown) => {

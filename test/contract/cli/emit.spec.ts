@@ -54,6 +54,7 @@ contract('emit', (t) => {
   it.each([
     ['a later line is invalid', ['1\n{'], 'line 2 of the argument'],
     ['a later line is too large', [`1\n"${'x'.repeat(1_100_000)}"`], 'line 2 of the argument has 1,100,002 bytes'],
+    ["cmd has kept the argument's single quotes", ["'{title:Front row}'"], String.raw`like "{\"id\":1}"`],
     ['several events would share an id', ['1\n2', '--id', 'a'], '--id cannot be used with 2 events'],
     ['a header has no value', ['1', '--header', 'tenant'], '--header takes name=value'],
     ['the file is missing', ['--file', 'missing.json'], '--file cannot be read'],
