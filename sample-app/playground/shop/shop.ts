@@ -66,7 +66,10 @@ export async function startShop(options: ShopOptions): Promise<Shop> {
 async function startDatabase({ databaseUrl, dataFolder, port, fresh }: ShopOptions): Promise<Part> {
   if (databaseUrl) return { url: databaseUrl, note: 'from DATABASE_URL', stop: () => Promise.resolve() };
   const folder = join(dataFolder, 'postgres');
-  const postgres = await startKeptPostgres({ folder, port: await usualPort(5433, port) });
+  const postgres = await startKeptPostgres({ folder, port: await usualPort(5433, port) }).catch((cause: unknown) => {
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    throw new Error(`${reason}\nTo use your own Postgres instead of the embedded one, set DATABASE_URL.`, { cause });
+  });
   const kept = fresh ? '; empty at each start, unless NATS_URL names a server' : '';
   return { url: postgres.url, note: `embedded, data in ${postgres.folder}${kept}`, stop: () => postgres.stop() };
 }

@@ -2,9 +2,10 @@
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { readFile, readdir } from 'node:fs/promises';
+import { chmod, mkdtemp, readFile, readdir, rm, writeFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { StanBroker } from 'nestjs-stan/broker';
@@ -148,6 +149,16 @@ describe('npm start', () => {
       stdout: '',
       stderr: expect.stringContaining(`port ${port} is in use`) as string,
     });
+  });
+
+  it('points to DATABASE_URL if the embedded Postgres does not start', async () => {
+    const bin = await mkdtemp(join(tmpdir(), 'postgres-bin-'));
+    cleanUpAfterTest(() => rm(bin, { recursive: true }));
+    await chmod(bin, 0o755);
+    await writeFile(join(bin, 'postgres'), '#!/bin/sh\necho not permitted >&2\nexit 1', { mode: 0o755 });
+    await expect(startShopProcess([], { POSTGRES_BIN: bin })).rejects.toThrow(
+      /exit code 1[^]*not permitted[^]*set DATABASE_URL/,
+    );
   });
 
   it('prints its options with --help', async () => {
