@@ -227,7 +227,9 @@ function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Que
       <td class="mono">{item.subject === '' ? '–' : `${item.subject} #${item.eventSequence}`}</td>
       {isInGroup ? (
         <>
-          <td class="mono cut id line">{item.eventId ?? '–'}</td>
+          <td class="mono cut id fill line" title={item.eventId}>
+            {item.eventId ?? '–'}
+          </td>
           <td class="num" data-label="Deliveries">
             {formatNumber(item.deliveries)}
           </td>

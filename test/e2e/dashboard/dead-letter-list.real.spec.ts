@@ -1,4 +1,5 @@
 // @module-tag slow
+import { randomUUID } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { brokers } from '../../support/brokers.js';
 import { missingChromium, shows, withSkipReason } from '../../support/chromium.js';
@@ -141,6 +142,14 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
     await assertNoPoll();
     await go('state=all&q=x');
     await shows(card, /Drop 1…/);
+  });
+
+  it('shows all columns at 1,300 pixels if the event ids are UUIDs', async () => {
+    const fields = { subject: 'ticket:updated', eventSequence: 1_248, eventId: randomUUID(), bytes: 1_200 };
+    const { page, card } = await openList('', { items: [item(9, fields)] });
+    await page.setViewportSize({ width: 1_300, height: 900 });
+    await shows(card, /Event id Deliveries Size/i);
+    expect(await card.locator('.scroll').evaluate((table) => table.scrollWidth - table.clientWidth)).toBe(0);
   });
 
   it('has no checkboxes and no actions when read-only', async () => {

@@ -66,6 +66,13 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(ticket, /v3.*v3/);
   });
 
+  it('gives its introduction the whole width of a phone', async () => {
+    const page = await openPage();
+    await page.setViewportSize({ width: 375, height: 700 });
+    await shows(page.locator('#surroundings'), /\S/);
+    expect((await page.locator('.lead').first().boundingBox())?.width).toBeGreaterThan(330);
+  });
+
   it('expires an unpaid order and frees its ticket, and keeps a paid one', async () => {
     const page = await openPage();
     await create(page, 'Circus', 15);
