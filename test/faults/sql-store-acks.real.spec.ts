@@ -10,8 +10,8 @@ import { eventually } from '../support/wait.js';
 const postgres = usePostgres();
 
 it.each([
-  ['forgets an ack behind an unacked event', [], 3],
-  ['keeps that ack with --sql_no_caching', ['--sql_no_caching'], 2],
+  ['forgets the acks behind an unacked event', [], 5],
+  ['keeps those acks with --sql_no_caching', ['--sql_no_caching'], 3],
 ])('[STAN-SQL-4] a restart of the SQL store %s', async (_, flags, pendingAfterRestart) => {
   const database = await ServerDatabase.create(postgres.url);
   cleanUpAfterTest(() => database.drop());
@@ -21,25 +21,25 @@ it.each([
     return (await response.json()).subscriptions[0].pending_count;
   };
   const client = await connectRawClient(server);
-  for (let count = 0; count < 3; count += 1) await client.publish('orders', '{}');
+  for (let count = 0; count < 5; count += 1) await client.publish('orders', '{}');
 
   const options = client.stan.subscriptionOptions().setDurableName('billing').setDeliverAllAvailable();
   const received: Message[] = [];
   client.stan
-    .subscribe('orders', options.setManualAckMode(true).setMaxInFlight(2).setAckWait(600_000))
+    .subscribe('orders', options.setManualAckMode(true).setMaxInFlight(3).setAckWait(600_000))
     .on('message', (message: Message) => received.push(message));
   const waitUntilStored = async (count: number) => {
     await eventually(() => received.length === count);
     // The server flushes a channel's subscriptions before it acks a publish.
     await client.publish('orders', '{}');
   };
-  await waitUntilStored(2);
-  received[0].ack();
   await waitUntilStored(3);
-  received[2].ack();
-  await waitUntilStored(4);
+  for (const message of received.slice(0, 2)) message.ack();
+  await waitUntilStored(5);
+  for (const message of received.slice(3, 5)) message.ack();
+  await waitUntilStored(7);
   await client.close();
-  expect(await countPending()).toBe(2);
+  expect(await countPending()).toBe(3);
 
   await server.stop();
   await server.start();
