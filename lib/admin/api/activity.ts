@@ -19,8 +19,7 @@ export interface Rates {
 }
 
 /**
- * The rates of the whole system over the last 30 seconds, or since the first call. Only instances of 0.4.0 and later
- * report theirs.
+ * The rates of the whole system over the last 30 seconds, or since the first call.
  * @publicApi
  */
 export interface Throughput extends Rates {
@@ -45,7 +44,7 @@ export interface ThroughputPeriod extends Rates {
 }
 
 /**
- * The events whose handler has been running for at least three seconds, in instances of 0.4.0 and later.
+ * The events whose handler has been running for at least three seconds.
  * @publicApi
  */
 export interface StanAdminRunning {

@@ -111,7 +111,7 @@ export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   /** When the oldest unsent event was stored. Read for the 20 worst rows only. */
   readonly oldestAt?: string | undefined;
   readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;
-  /** The running instances, except those of releases before 0.3.0. */
+  /** The running instances. Clients other than nestjs-stan do not report theirs. */
   readonly instances?: readonly SubscriptionInstance[] | undefined;
   /** How many events have failed, and wait for another attempt. */
   readonly failing?: number | undefined;

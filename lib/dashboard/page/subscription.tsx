@@ -97,7 +97,7 @@ function Subscription({ row, overview, throughput, isFirst }: SubscriptionProps)
                 : 'No instance has replied'
             }
           >
-            {!row.offline && 'Other clients and releases before 0.3.0 do not report their instances.'}
+            {!row.offline && 'Clients other than nestjs-stan do not report their instances.'}
           </Empty>
         ) : (
           <Table

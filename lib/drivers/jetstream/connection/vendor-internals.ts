@@ -6,9 +6,8 @@ import { IncompatibleDependencyError } from '../../../core/errors/options.js';
 import { findWrongMember } from '../../shared/vendor-check.js';
 
 /**
- * The internals of the NATS client that this driver uses. They are the fast path: through the client's public methods,
- * delivery falls from 1.05 to 0.58 times the throughput of the raw client. That package still changes, so the driver
- * falls back to those methods if a member is missing.
+ * The internals of the NATS client that this driver uses. They are the fast path: delivery through the client's public
+ * methods is much slower. That package still changes, so the driver falls back to those methods if a member is missing.
  * Source: @nats-io/nats-core 3.3.1 lib/protocol.js, lib/parser.js.
  */
 export interface ClientProtocol {
