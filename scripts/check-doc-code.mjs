@@ -8,7 +8,7 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import ts from 'typescript';
 import { findTypeScriptBlocks } from './code-blocks.mjs';
-import { generatedFiles } from './generated-app.mjs';
+import { applyQuickStart } from './generated-app.mjs';
 
 const root = join(import.meta.dirname, '..');
 const { name, exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -64,9 +64,10 @@ const checker = probed.getTypeChecker();
 const known = readExports();
 const api = [...new Set(probes.slice(0, own.length).flatMap(listExports).map(resolveAlias))];
 const examples = api.flatMap(readExamples);
-const blocks = [...pages.flatMap(readBlocks), ...examples].filter(({ path }) => !path.endsWith('.before.ts'));
+const blocks = [...pages.flatMap(readBlocks), ...readQuickStart(), ...examples].filter(
+  ({ path }) => !path.endsWith('.before.ts'),
+);
 for (const block of blocks) files.set(block.path, toSource(block));
-for (const [file, text] of Object.entries(generatedFiles)) files.set(join(root, 'docs-README-md', file), text);
 const program = ts.createProgram([globals, ...blocks.map(({ path }) => path)], options, host);
 const problems = blocks.flatMap(({ path, page, line, text }) => {
   const file = program.getSourceFile(path);
@@ -139,6 +140,16 @@ function readBlocks(page) {
     line,
     // Wraps a bare handler method in a class.
     text: /^@(\w+\.)?\w*EventPattern\(/.test(code) ? code.replace(/^/, 'class Listener { ').replace(/$/, '}') : code,
+  }));
+}
+
+function readQuickStart() {
+  return Object.entries(applyQuickStart(readFileSync(join(root, 'README.md'), 'utf8'))).map(([file, text]) => ({
+    page: `README.md, applied to ${file}`,
+    isComplete: true,
+    path: join(root, 'docs-README-md', file),
+    line: 1,
+    text,
   }));
 }
 

@@ -10,7 +10,7 @@ const headlines = [
   ['a whole service', 'pg-boss', 'job-queues/loopback/per-job', 'pg-boss'],
   [
     'a whole service',
-    'hand-written code, without retries or ordering',
+    'hand-written code, without retries or timeouts',
     'jetstream/service/loopback/pg-default',
     'hand-written service',
   ],
