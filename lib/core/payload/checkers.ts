@@ -4,6 +4,7 @@ import { InvalidOptionError } from '../errors/options.js';
 import type { PayloadIssue } from '../errors/publish.js';
 import classPackages from './class-packages.cjs';
 import { isPromise } from './codec.js';
+import { recordConversion } from './converted-payloads.js';
 import { TypeOnlyPayload, boundIssues } from './schemas.js';
 import type {
   CheckResult,
@@ -123,10 +124,12 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
       { owner },
     );
   const transformer = classPackages.classTransformer(notInstalled('class-transformer', option, owner));
+  const convert = (target: PayloadClass, value: unknown): object => transformer.plainToClass(target, value) as object;
   const run = (value: unknown, shouldRun: ConstraintFilter): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
-    const instance = transformer.plainToClass(type, value) as object;
+    const instance = convert(type, value);
+    recordConversion(instance, convert);
     // `validateSync()` takes a validator's promise for success, and users rarely declare such a validator as `async`.
     return withoutUnhandledRejections(storage, shouldRun, () => library.validate(instance, validatorOptions)).then(
       (errors) => dtoResult(instance, errors),

@@ -68,13 +68,14 @@ export const nestPatches = {
     why: 'an interceptor such as timeout() can complete while the method is still running',
     ifMissing: 'an event may be retried, or its transaction committed, while its method is still running',
   },
-  /** Also wraps `exceptionFactory` of each ValidationPipe that a handler uses. */
+  /** Also wraps `exceptionFactory` of each ValidationPipe that a handler uses, and may hide a contract's class from it. */
   pipeErrors: {
     target: 'PipesConsumer.apply',
     scope: 'app',
     appliedAt: 'registration',
     why: 'an error does not say whether a pipe or the method threw it',
-    ifMissing: 'an invalid event may be retried before it becomes a dead letter',
+    ifMissing:
+      'an invalid event may be retried before it becomes a dead letter, and a ValidationPipe may convert a payload twice',
   },
   directCall: {
     target: 'RpcContextCreator.create',

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { isStackOverflow } from '../../core/errors/validator-errors.js';
 import { isPromise } from '../../core/payload/codec.js';
+import { changesIfConvertedAgain } from '../../core/payload/converted-payloads.js';
 import { setImmediate } from '../../core/util/clock.js';
 import { isStanContext, transactionParameter } from '../stan-context.js';
 import { patchMethod } from './patch-method.js';
@@ -10,7 +11,8 @@ import { isRequestContext } from './request-exceptions.js';
 /**
  * Records which errors were thrown by pipes, so that an invalid event is not retried. What a pipe returns or throws is
  * not changed, since HTTP routes may share it. A ValidationPipe is skipped for the context and the transaction, which
- * are not input: with `validateCustomDecorators` it would copy them, and strip their properties.
+ * are not input: with `validateCustomDecorators` it would copy them, and strip their properties. It also does not
+ * convert a contract's result if that would change a value.
  * @param consumer - the PipesConsumer of a microservice that runs on this transport
  */
 export function patchPipes(consumer: object | undefined): boolean {
@@ -36,6 +38,8 @@ export function getThrowingPipe(error: unknown): PipeKind | undefined {
 type PipeKind = 'validation' | 'other';
 
 interface Pipe {
+  /** The option of a ValidationPipe, which replaces the parameter's class. */
+  readonly expectedType?: unknown;
   transform(...args: unknown[]): unknown;
 }
 
@@ -69,6 +73,12 @@ function getRecordingPipe(pipe: Pipe): Pipe {
   const isOverridden = isValidation && overridesTransform(pipe);
   const recording: Pipe = {
     async transform(...args) {
+      const [value, metadata] = args as [unknown, { readonly metatype?: unknown }];
+      if (isValidation && changesIfConvertedAgain(value, pipe.expectedType ?? metadata.metatype)) {
+        if (pipe.expectedType !== undefined) return value;
+        // Without a class, the pipe passes the value on, and a subclass still runs its own code.
+        args[1] = { ...metadata, metatype: Object };
+      }
       const call = { isInvalid: false };
       try {
         return await (isOverridden
