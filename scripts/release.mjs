@@ -1,14 +1,19 @@
 // `node scripts/release.mjs 1.2.3` names the unreleased section of the changelog and the new upgrade notes, sets the version
 // of the package and of the sample's image, records its API and commits. It tags that commit if the gate passes on it.
-// Before all that, it runs each part of .ci/long that has not yet passed on this code; further arguments go to the grid.
+// Before all that, it runs each part of .ci/long that has not yet passed on this code. A patch release may name the
+// parts that its changes reach: `node scripts/release.mjs 1.2.4 package site`. Options after those go to the grid.
 // Pushing the tag publishes the package: see contributing/releasing.md.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
-const version = process.argv[2];
+const [version, ...rest] = process.argv.slice(2);
 if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('expected a version such as 1.2.3');
+const firstOption = rest.findIndex((argument) => argument.startsWith('-'));
+const parts = firstOption === -1 ? rest : rest.slice(0, firstOption);
+const gridArguments = rest.slice(parts.length);
+if (parts.length > 0) checkParts();
 if (git('status', '--porcelain') !== '') fail('there are changes that are not committed');
 
 if (git('tag', '--list', `v${version}`) !== '') fail(`the tag v${version} already exists`);
@@ -17,7 +22,7 @@ if (!readFileSync(join(root, 'CHANGELOG.md'), 'utf8').includes('\n## Unreleased\
 
 // Before any edit, so that a failure leaves the checkout clean, and package.json still names the last release.
 const tested = git('rev-parse', 'HEAD');
-const long = spawnSync('bash', [join('.ci', 'long'), '--resume', '--', ...process.argv.slice(3)], {
+const long = spawnSync('bash', [join('.ci', 'long'), '--resume', ...parts, '--', ...gridArguments], {
   cwd: root,
   stdio: 'inherit',
 });
@@ -48,6 +53,20 @@ if (gate.status !== 0) {
 // `git push --follow-tags` pushes only annotated tags.
 run('git', 'tag', '--annotate', '--message', `Release ${version}`, `v${version}`);
 console.log(`v${version} is committed and tagged. To publish it: git push --follow-tags`);
+
+function checkParts() {
+  const last = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version;
+  const [, minor, patch] = /^(\d+\.\d+)\.(\d+)$/.exec(last) ?? [];
+  if (version !== `${minor}.${Number(patch) + 1}`)
+    fail(`${version} is not the next patch after ${last}, so it needs all parts of .ci/long: leave out the list`);
+  const known = execFileSync('bash', [join('.ci', 'long'), '--list'], { cwd: root, encoding: 'utf8' })
+    .trim()
+    .split('\n');
+  const unknown = parts.find((part) => !known.includes(part));
+  if (unknown !== undefined) fail(`"${unknown}" is not one of the parts of .ci/long: ${known.join(' ')}`);
+  if (gridArguments.length > 0 && !parts.includes('grid'))
+    fail(`${gridArguments[0]} would go to the part "grid", which is not in the list`);
+}
 
 function edit(file, change) {
   const path = join(root, file);

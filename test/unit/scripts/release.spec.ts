@@ -6,11 +6,11 @@ import { dirname, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 
-/** Releases 1.1.0 in a minimal repository with these scripts as `.ci/run` and `.ci/long`. */
-function release(gate: string, long = '') {
+/** Runs the script in a minimal repository at 1.0.0, with these scripts as `.ci/run` and `.ci/long`. */
+function release(gate: string, long = '', args = ['1.1.0']) {
   const cwd = mkdtempSync(join(tmpdir(), 'release-'));
   cleanUpAfterTest(() => rmSync(cwd, { recursive: true }));
-  const scripts = { build: 'exit 0', format: 'grep 1.1.0 docs/reference/upgrading.md >>CHANGELOG.md' };
+  const scripts = { build: 'exit 0', format: 'grep note docs/reference/upgrading.md >>CHANGELOG.md' };
   const files = {
     'package.json': JSON.stringify({ name: 'example', version: '1.0.0', scripts }),
     'CHANGELOG.md': '# Changelog\n\n## Unreleased\n',
@@ -31,13 +31,19 @@ function release(gate: string, long = '') {
   git('config', 'user.email', 'test@example.com');
   git('add', '.');
   git('commit', '--message', 'Start');
-  const { status } = spawnSync(process.execPath, ['scripts/release.mjs', '1.1.0'], { cwd });
-  return { status, head: git('log', '-1', '--format=%s'), tags: git('tag'), changes: git('status', '--porcelain') };
+  const { status, stderr } = spawnSync(process.execPath, ['scripts/release.mjs', ...args], { cwd, encoding: 'utf8' });
+  return {
+    status,
+    stderr,
+    head: git('log', '-1', '--format=%s'),
+    tags: git('tag'),
+    changes: git('status', '--porcelain'),
+  };
 }
 
 describe('the release script', () => {
   it('tags the release commit if the gate passes on it', () => {
-    expect(release('git show HEAD:package.json | grep 1.1.0')).toEqual({
+    expect(release('git show HEAD:package.json | grep 1.1.0')).toMatchObject({
       status: 0,
       head: 'Release 1.1.0',
       tags: 'v1.1.0',
@@ -50,18 +56,49 @@ describe('the release script', () => {
   });
 
   it('formats the edited files before it commits', () => {
-    expect(release('git show HEAD:CHANGELOG.md | grep "A note"')).toMatchObject({ status: 0 });
+    expect(release('git show HEAD:CHANGELOG.md | grep -F "(1.1.0) A note"')).toMatchObject({ status: 0 });
   });
 
   it('leaves no commit, tag or change if the gate fails', () => {
-    expect(release('exit 1')).toEqual({ status: 1, head: 'Start', tags: '', changes: '' });
+    expect(release('exit 1')).toMatchObject({ status: 1, head: 'Start', tags: '', changes: '' });
   });
 
   it('leaves no commit, tag or change if a long test fails', () => {
-    expect(release('', 'exit 1')).toEqual({ status: 1, head: 'Start', tags: '', changes: '' });
+    expect(release('', 'exit 1')).toMatchObject({ status: 1, head: 'Start', tags: '', changes: '' });
   });
 
   it('tags nothing if a file changes while the gate runs', () => {
     expect(release('echo more >>CHANGELOG.md')).toMatchObject({ status: 1, tags: '' });
+  });
+});
+
+describe('the long parts of a release', () => {
+  const long = `if [ "$1" = --list ]; then printf '%s\\n' grid package site; else echo "long: $*" >&2; fi`;
+
+  it.each([
+    ['1.0.1', '--resume --'],
+    ['1.1.0 --accept site', '--resume -- --accept site'],
+    ['1.0.1 package site', '--resume package site --'],
+    ['1.0.1 grid --accept site', '--resume grid -- --accept site'],
+  ])('for "%s", are run with "%s"', (line, expected) => {
+    const args = line.split(' ');
+    expect(release('', long, args)).toMatchObject({
+      status: 0,
+      stderr: expect.stringContaining(`long: ${expected}\n`),
+      tags: `v${args[0]}`,
+    });
+  });
+
+  it.each([
+    ['a minor release has a list', '1.1.0 site', 'is not the next patch'],
+    ['a major release has a list', '2.0.1 site', 'is not the next patch'],
+    ['a prerelease has a list', '1.0.1-rc.1 site', 'is not the next patch'],
+    ['a part is unknown', '1.0.1 site pakage', '"pakage" is not one of the parts'],
+    ['the list lacks the grid that an option is for', '1.0.1 site --accept x', 'not in the list'],
+  ])('do not start if %s', (_condition, line, message) => {
+    const { stderr, ...result } = release('', long, line.split(' '));
+    expect(result).toEqual({ status: 1, head: 'Start', tags: '', changes: '' });
+    expect(stderr).toContain(message);
+    expect(stderr).not.toContain('long: --resume');
   });
 });
