@@ -11,9 +11,10 @@ import type { AdminContext } from './context.js';
 import { toolPrefix } from './internal-subscriptions.js';
 import type { BrokerConnection } from './session.js';
 
-/** How long the lock outlives a killed process. */
 const leaseMs = 10_000;
 const renewEveryMs = 2_000;
+/** The lease, plus the last pull request (2 s), up to two ack waits (2 s) and the server's jitter (1 s). */
+const expiryNote = '; if that command was killed, its lock ends within 15 s';
 
 /**
  * The client id shared by every command that takes a lock. NATS Streaming rejects a second live client with
@@ -50,10 +51,11 @@ export async function whileLocked<T>(
   const name = lockingClientId(request);
   const config = {
     ...({ durable_name: name, ack_policy: 'explicit', deliver_policy: 'new', filter_subject: subject } as const),
-    // The consumer receives at most one message and never acks it.
+    // Renewals receive at most one message and never ack it. The server adds its ack wait to the lease.
     max_ack_pending: 1,
-    max_deliver: 1,
-    ack_wait: 3_600_000 * nsPerMs,
+    ack_wait: 1_000 * nsPerMs,
+    // With a limit, the server would publish a MAX_DELIVERIES advisory for each message.
+    max_deliver: -1,
     inactive_threshold: leaseMs * nsPerMs,
     metadata: { [consumerMetadata.lock]: owner, [consumerMetadata.lockId]: randomUUID() },
   };
@@ -67,7 +69,7 @@ export async function whileLocked<T>(
     }
     // The holder may have just finished.
     const holder = await api.consumerInfo(stream, name).catch(() => undefined);
-    throw toLockedError(request, holder?.config.metadata?.[consumerMetadata.lock], error);
+    throw toLockedError(request, holder?.config.metadata?.[consumerMetadata.lock], error, expiryNote);
   }
   const native = connection.driver.native() as NatsConnection;
   const renewing = setInterval(() => renew(native, api.nextSubject(stream, name)), renewEveryMs);
@@ -115,17 +117,22 @@ interface LockRequest {
   readonly warn: (message: string) => void;
 }
 
-function toLockedError({ purpose, subject }: LockRequest, owner: string | undefined, cause: unknown): AdminError {
+function toLockedError(
+  { purpose, subject }: LockRequest,
+  owner: string | undefined,
+  cause: unknown,
+  note = '',
+): AdminError {
   // The job will be running by the time the lock is free, so another attempt is of no use.
   if (purpose === 'schedules')
     return new AdminError(
       'STAN_REJECTED',
-      `"${subject}" has noOverlap, and ${owner ?? 'another command'} is starting a run`,
+      `"${subject}" has noOverlap, and ${owner ?? 'another command'} is starting a run${note}`,
       { cause },
     );
   return new AdminError(
     'STAN_LOCKED',
-    `${owner ?? 'another command'} is changing the dead letters of "${subject}": wait until it is done, then check the list again`,
+    `${owner ?? 'another command'} is changing the dead letters of "${subject}": wait until it is done, then check the list again${note}`,
     { cause },
   );
 }
