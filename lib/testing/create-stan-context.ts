@@ -1,3 +1,4 @@
+import { createHandlerController } from '../core/delivery/run.js';
 import type { HandlerDelivery } from '../core/delivery/run.js';
 import { delivered } from '../core/delivery/sources.js';
 import { readOptionGroup } from '../core/options/read-options.js';
@@ -15,7 +16,7 @@ import { StanContext } from '../nest/stan-context.js';
  */
 export function createStanContext(options: StanContextOptions = {}): StanContext {
   const given = readOptionGroup(StanContextOptions, options, { owner: 'createStanContext()' });
-  const { subject = 'test', sequence = 1, redeliveryCount = 0, signal = new AbortController().signal } = given;
+  const { subject = 'test', sequence = 1, redeliveryCount = 0, signal = createHandlerController().signal } = given;
   let isAcked = false;
   const delivery: HandlerDelivery = {
     message: {

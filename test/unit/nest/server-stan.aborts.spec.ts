@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { HandlerTimeoutError, NonRetriableException, RetryLaterException, StanBatch } from '../../../lib/index.js';
 import type { StanContext, StanSubscriptionOptions } from '../../../lib/index.js';
@@ -175,6 +175,20 @@ describe('timeoutMs', () => {
     const job = await startJob(() => undefined, { ackMode: 'manual' });
     await job.pass(timeoutMs);
     expect(job.contexts[0]?.signal.aborted).toBe(false);
+  });
+});
+
+describe('context.signal', () => {
+  it.each([
+    ['while the handler runs', 0],
+    ['if it is first read after the abort', timeoutMs],
+  ])('takes 30 listeners without a warning of a leak %s', async (_, waitMs) => {
+    const job = await startJob(hang);
+    await job.pass(waitMs);
+    const emitWarning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    onTestFinished(() => emitWarning.mockRestore());
+    for (let call = 0; call < 30; call += 1) job.contexts[0]!.signal.addEventListener('abort', () => undefined);
+    expect(emitWarning).not.toHaveBeenCalled();
   });
 });
 

@@ -1,6 +1,6 @@
 import { StanContext } from 'nestjs-stan';
 import { createStanContext } from 'nestjs-stan/testing';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 describe('createStanContext', () => {
   it('creates a first delivery without headers or a transaction by default', () => {
@@ -16,6 +16,14 @@ describe('createStanContext', () => {
     const [acked, other] = [createStanContext(), createStanContext()];
     acked.ack();
     expect([acked.isSettled(), other.isSettled()]).toEqual([true, false]);
+  });
+
+  it('has a signal that takes 30 listeners without a warning of a leak', () => {
+    const emitWarning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    onTestFinished(() => emitWarning.mockRestore());
+    const { signal } = createStanContext();
+    for (let call = 0; call < 30; call += 1) signal.addEventListener('abort', () => undefined);
+    expect(emitWarning).not.toHaveBeenCalled();
   });
 
   it('returns each option from its getter', () => {
