@@ -5,7 +5,12 @@ import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { warnOfOldNode } from '../core/environment/node-version.js';
-import { DrainTimeoutError, NotConnectedError, StanClosedError } from '../core/errors/connection.js';
+import {
+  createShutDownError,
+  DrainTimeoutError,
+  NotConnectedError,
+  StanClosedError,
+} from '../core/errors/connection.js';
 import { getMetricsHooks } from '../core/observe/metrics-hooks.js';
 import type { RequestListener } from '../core/observe/metrics-hooks.js';
 import { PublishObserver } from '../core/observe/publish-observer.js';
@@ -125,7 +130,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
    */
   async connect(): Promise<void> {
     await this.resetIfClosed();
-    if (this.closing !== undefined) throw new StanClosedError('connect');
+    if (this.closing !== undefined) throw createClosedError(this.closing, 'connect');
     await this.clientConnector.open().connected;
   }
 
@@ -183,7 +188,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
   async cancel(pattern: SubjectOf<TEvents>, id: string): Promise<boolean> {
     const subject = assertPattern(pattern);
     assertCancelable(subject, id, this.isStan);
-    if (this.closing !== undefined) throw new StanClosedError(`cancel an event for "${subject}"`);
+    if (this.closing !== undefined) throw createClosedError(this.closing, `cancel an event for "${subject}"`);
     const { driver } = this.clientConnector.open();
     const { publishTimeoutMs } = this.options.publish;
     return this.publisher.cancel(
@@ -268,7 +273,9 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
 
   /** Lifecycle hook: closes the client, after the application's servers have closed. */
   onApplicationShutdown(): Promise<void> {
-    this.closing ??= this.drainAndClose(getRemainingDrainMs(this.options.drainTimeoutMs));
+    if (this.closing !== undefined) return this.closing;
+    this.closing = this.drainAndClose(getRemainingDrainMs(this.options.drainTimeoutMs));
+    shutdowns.add(this.closing);
     return this.closing;
   }
 
@@ -341,6 +348,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
         getMetadata: (pattern, data) => this.getDispatchMetadata(pattern, data),
       },
       isClosed: () => this.closing !== undefined,
+      createClosedError: (action) => createClosedError(this.closing, action),
       isStan: this.isStan,
       ledger: () => this.clientConnector.current?.ledger,
       openLedger: () => this.clientConnector.open().ledger,
@@ -364,7 +372,7 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
       getMetadata: (pattern, data) =>
         this.onDispatchHook === undefined ? undefined : this.getDispatchMetadata(pattern, data),
       openClient: () => {
-        if (this.closing !== undefined) throw new StanClosedError('send a request');
+        if (this.closing !== undefined) throw createClosedError(this.closing, 'send a request');
         return this.clientConnector.open().openRequests(encoder);
       },
     };
@@ -394,4 +402,11 @@ export class ClientStan<TEvents extends Record<string, any> = any, TRequests ext
     await this.clientConnector.current?.ledger.drain();
     await this.clientConnector.current?.requests?.drain();
   }
+}
+
+/** The closes that `onApplicationShutdown()` has begun, as opposed to `close()`. */
+const shutdowns = new WeakSet<Promise<void>>();
+
+function createClosedError(closing: Promise<void> | undefined, action: string): StanClosedError {
+  return closing !== undefined && shutdowns.has(closing) ? createShutDownError(action) : new StanClosedError(action);
 }

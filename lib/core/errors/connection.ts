@@ -220,6 +220,17 @@ export class StanClosedError extends StanError {
   }
 }
 
+/** For a call after the client's `onApplicationShutdown()`. Nest shuts down the first global module last. */
+export function createShutDownError(action: string): StanClosedError {
+  const error = new StanClosedError(action);
+  error.message =
+    `cannot ${action}: the app's shutdown has already closed this client; if the caller shuts down later, as BullModule ` +
+    'may, import StanModule first in the root module (register() needs isGlobal: true); otherwise await the call before app.close()';
+  // The stack begins with the message.
+  Error.captureStackTrace(error, createShutDownError);
+  return error;
+}
+
 /**
  * The server did not confirm a close in time. The connection was dropped, which the server detects by its heartbeats.
  * @publicApi

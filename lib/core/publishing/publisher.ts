@@ -95,7 +95,7 @@ export class Publisher {
   publishEncoded({ subject, payload, headerText, ttlMs }: StoredEvent, outcome: EmitOutcome): void {
     const timing = ttlMs === undefined ? undefined : { ttlMs };
     try {
-      if (this.setup.isClosed()) throw new StanClosedError(`publish to "${subject}"`);
+      if (this.setup.isClosed()) throw this.setup.createClosedError(`publish to "${subject}"`);
       const isObserved = this.setup.observer.isOn();
       const headers = isObserved ? new Map(new URLSearchParams(headerText.slice(headersPrefix.length))) : undefined;
       const prepared = { subject, headers, headerText, timing, bytes: payload };
@@ -148,7 +148,7 @@ export class Publisher {
   private assertPublishable(pattern: unknown, data: unknown): string {
     const subject = this.setup.toSubject(pattern);
     assertEmittable(data);
-    if (this.setup.isClosed()) throw new StanClosedError(`publish to "${subject}"`);
+    if (this.setup.isClosed()) throw this.setup.createClosedError(`publish to "${subject}"`);
     return subject;
   }
 
@@ -294,6 +294,7 @@ interface PublisherSetup {
     readonly getMetadata: (pattern: unknown, data: unknown) => unknown;
   };
   readonly isClosed: () => boolean;
+  readonly createClosedError: (action: string) => StanClosedError;
   readonly warn: (text: string) => void;
   /** The broker is NATS Streaming. */
   readonly isStan: boolean;

@@ -14,6 +14,7 @@ import {
   StanClosedError,
   StanRecord,
 } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
 import { firstValueFrom, lastValueFrom, map, toArray } from 'rxjs';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { findBacklogId } from '../../../lib/core/delivery/failures/outage-errors.js';
@@ -380,6 +381,41 @@ describe('close', () => {
     await expect(connecting).rejects.toBeInstanceOf(StanClosedError);
     await closing;
     expect(drivers.every(({ calls }) => calls.close > 0)).toBe(true);
+  });
+});
+
+describe('a call after onApplicationShutdown()', () => {
+  const advice = 'import StanModule first';
+  const getError = (client: ClientStan) => client.emitAsync('a', 1).then(String, String);
+
+  it.each<[string, (client: ClientStan) => Promise<unknown>]>([
+    ['emit()', (client) => firstValueFrom(client.emit('a', 1))],
+    ['emitAsync()', (client) => client.emitAsync('a', 1, { id: 'one' })],
+    ['send()', (client) => firstValueFrom(client.send('a', 1))],
+    ['sendAsync()', (client) => client.sendAsync('a', 1)],
+    ['cancel()', (client) => client.cancel('a', 'one')],
+  ])('fails with advice on the order of modules: %s', async (_, call) => {
+    const { client } = makeClient({ clusterId: undefined, driver: jetstream() });
+    await client.onApplicationShutdown();
+    const error = (await call(client).catch((thrown: unknown) => thrown)) as Error;
+    expect(error).toBeInstanceOf(StanClosedError);
+    expect(error).toMatchObject({ name: 'StanClosedError', code: 'STAN_CLOSED', mayBeStored: false });
+    expect(error.message).toContain(advice);
+    expect(error.stack).toContain(advice);
+  });
+
+  it('has no such advice if the app had called close() before', async () => {
+    const { client } = makeClient();
+    await Promise.all([client.close(), client.onApplicationShutdown()]);
+    expect(await getError(client)).not.toContain(advice);
+  });
+
+  it('has no such advice if the client was reopened and closed since', async () => {
+    const { client } = makeClient();
+    await client.onApplicationShutdown();
+    await client.connect();
+    await client.close();
+    expect(await getError(client)).not.toContain(advice);
   });
 });
 
