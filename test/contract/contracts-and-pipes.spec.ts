@@ -1,9 +1,10 @@
 // @module-tag slow
+import { randomUUID } from 'node:crypto';
 import { Controller, ValidationPipe } from '@nestjs/common';
 import type { ArgumentMetadata, PipeTransform, ValidationPipeOptions } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { Expose, Transform, Type } from 'class-transformer';
-import { Allow, IsArray, IsBoolean, IsDate, IsInt, IsString, Max, ValidateNested } from 'class-validator';
+import { Allow, IsArray, IsBoolean, IsDate, IsInt, IsOptional, IsString, Max, ValidateNested } from 'class-validator';
 import { defineEvents, defineRequests, firstVersion, StanBatch, StanEventPattern } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
@@ -182,6 +183,27 @@ contract('a contract with a ValidationPipe', (t) => {
       expect(await receive(Counter, { count: 1 })).toEqual({ count: 2 });
     });
 
+    it('if a transform reads a property that the contract has stripped', async () => {
+      class Flattened {
+        @Expose() @Transform(({ obj }) => obj.user.id) @IsInt() userId!: number;
+      }
+      expect(await receive(Flattened, { user: { id: 7 } })).toEqual({ userId: 7 });
+    });
+
+    it('if a transform would turn an absent property into NaN', async () => {
+      class Discounted extends Plain {
+        @IsOptional() @toCents @IsInt() discount = undefined;
+      }
+      expect(await receive(Discounted, { id: 1 })).toEqual({ id: 1 });
+    });
+
+    it('a class that also generates a value', async () => {
+      class Traced extends Cents {
+        @Expose() @Transform(() => randomUUID()) @IsString() traceId!: string;
+      }
+      expect(await receive(Traced, { amount: 19.99 })).toMatchObject({ amount: 1999 });
+    });
+
     it('the items of a StanBatch', async () => {
       const subject = fresh('paid');
       const amounts: number[] = [];
@@ -192,6 +214,43 @@ contract('a contract with a ValidationPipe', (t) => {
       await Promise.all([1, 2, 3].map((amount) => client.emitAsync(subject, { amount })));
       await t.eventually(() => amounts.length === 3);
       expect(amounts).toEqual([100, 200, 300]);
+    });
+  });
+
+  describe('lets the pipe convert a class', () => {
+    let ticks = 0;
+    class Sku {
+      readonly kind = 'sku';
+      readonly #text: string;
+      constructor(text) {
+        this.#text = text;
+      }
+      toString() {
+        return this.#text;
+      }
+    }
+    // With the target ES2022 or later, a field that is absent from the payload is defined as undefined.
+    class WithDefault extends Implicit {
+      @IsOptional() @Transform(({ value }) => value ?? []) extra = undefined;
+    }
+    class WithId extends Implicit {
+      @Expose() @Transform(() => randomUUID()) @Allow() extra!: string;
+    }
+    class WithTime extends Implicit {
+      @Expose() @Transform(() => new Date((ticks += 1))) @Allow() extra!: Date;
+    }
+    class WithSku extends Implicit {
+      @Type(() => String) @Transform(({ value }) => new Sku(value)) @Allow() extra!: Sku;
+    }
+
+    it.each([
+      ['whose transform gives an absent property a default', WithDefault, {}, []],
+      ['that generates an id', WithId, {}, expect.any(String)],
+      ['that reads the time', WithTime, {}, expect.any(Date)],
+      ['with a value that has private fields', WithSku, { extra: 'A-1' }, expect.any(Sku)],
+    ])('%s', async (_, type, sent, extra) => {
+      const received = await receive(type, { at: iso, count: '3', ...sent }, { pipes: [new ValidationPipe(implicit)] });
+      expect(received).toEqual({ at: new Date(iso), count: 3, extra });
     });
   });
 

@@ -4,7 +4,7 @@ import { InvalidOptionError } from '../errors/options.js';
 import type { PayloadIssue } from '../errors/publish.js';
 import classPackages from './class-packages.cjs';
 import { isPromise } from './codec.js';
-import { recordConversion } from './converted-payloads.js';
+import { convertPayload } from './converted-payloads.js';
 import { TypeOnlyPayload, boundIssues } from './schemas.js';
 import type {
   CheckResult,
@@ -128,8 +128,7 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   const run = (value: unknown, shouldRun: ConstraintFilter): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
-    const instance = convert(type, value);
-    recordConversion(instance, convert);
+    const instance = convertPayload(convert, type, value);
     // `validateSync()` takes a validator's promise for success, and users rarely declare such a validator as `async`.
     return withoutUnhandledRejections(storage, shouldRun, () => library.validate(instance, validatorOptions)).then(
       (errors) => dtoResult(instance, errors),

@@ -4,46 +4,72 @@ import type { PayloadClass } from './schemas.js';
 
 /** Whether a contract has converted this instance of `type`, and a second conversion would change one of its values. */
 export function changesIfConvertedAgain(value: unknown, type: unknown): boolean {
-  const convert = converters.get(value as object);
-  if (convert === undefined || typeof type !== 'function' || type === Object || !(value instanceof type)) return false;
+  const conversion = conversions.get(value as object);
+  if (conversion === undefined || typeof type !== 'function' || type === Object || !(value instanceof type))
+    return false;
   try {
-    // A conversion may change its input: it deletes discriminators, and passes the input to each `@Transform`.
-    return !keepsFields(value, convert(type as PayloadClass, copy(value)));
+    // A conversion may change its input, so it gets another instance. A copy would lack private fields.
+    const again = conversion.convert(type as PayloadClass, alignFields(conversion.repeat(), value));
+    return !isKept(value, again, value) && !isKept(value, again, conversion.repeat());
   } catch {
     return true;
   }
 }
 
-/** Also records the nested instances, which a handler may select with `@Payload('name')`. */
-export function recordConversion(instance: object, convert: Converter): void {
-  for (const part of [instance, ...(Object.values(instance) as unknown[])])
-    if (isRecord(part)) converters.set(part, convert);
+/** Converts a payload, and records its instance and the nested ones, which a handler may select with `@Payload('name')`. */
+export function convertPayload(convert: Conversion['convert'], type: PayloadClass, payload: object): object {
+  const input = copyData(payload);
+  const instance = convert(type, payload);
+  const repeat = (): unknown => convert(type, copyData(input));
+  conversions.set(instance, { convert, repeat });
+  for (const [name, part] of Object.entries(instance))
+    if (hasFields(part)) conversions.set(part, { convert, repeat: () => getField(repeat(), name) });
+  return instance;
 }
 
-type Converter = (type: PayloadClass, value: unknown) => object;
-
-const converters = new WeakMap<object, Converter>();
-
-/** Added properties do not count: the contract strips those without a validator, and a conversion restores defaults. */
-function keepsFields(before: object, after: object): boolean {
-  return Object.entries(before).every(([name, field]) => keepsValue(field, Reflect.get(after, name)));
+interface Conversion {
+  readonly convert: (type: PayloadClass, value: unknown) => object;
+  /** Repeats the contract's conversion of the same input. */
+  readonly repeat: () => unknown;
 }
 
-function keepsValue(before: unknown, after: unknown): boolean {
-  if (Array.isArray(before))
-    return Array.isArray(after) && before.length === after.length && keepsFields(before, after);
-  if (!isRecord(before) || !isRecord(after)) return isDeepStrictEqual(before, after);
-  return Reflect.getPrototypeOf(before) === Reflect.getPrototypeOf(after) && keepsFields(before, after);
+const conversions = new WeakMap<object, Conversion>();
+
+/**
+ * A property that was absent may get a default. A value may also change if `repeated`, another result of the first
+ * conversion, does not have it: such a value is generated, like a time or an id.
+ */
+function isKept(before: unknown, after: unknown, repeated: unknown): boolean {
+  if (before === undefined) return !Number.isNaN(after instanceof Date ? after.getTime() : after);
+  if (before === after || !hasFields(before) || !hasFields(after))
+    return isDeepStrictEqual(before, after) || !isDeepStrictEqual(before, repeated);
+  if (Reflect.getPrototypeOf(before) !== Reflect.getPrototypeOf(after)) return false;
+  if (Array.isArray(before) && before.length !== getField(after, 'length')) return false;
+  return Object.entries(before).every(([name, field]) =>
+    isKept(field, getField(after, name), getField(repeated, name)),
+  );
 }
 
-function copy(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(copy);
-  if (!isRecord(value)) return value;
-  const fields = Object.entries(value).map(([name, field]) => [name, copy(field)]);
-  return Object.setPrototypeOf(Object.fromEntries(fields), Reflect.getPrototypeOf(value));
+/** Gives `target` the fields of `source`, from which the contract has stripped those without a validator. */
+function alignFields(target: unknown, source: unknown): unknown {
+  if (target === source || !hasFields(target) || !hasFields(source)) return source;
+  for (const [name, field] of Object.entries(target))
+    if (Object.hasOwn(source, name)) Reflect.set(target, name, alignFields(field, getField(source, name)));
+    else Reflect.deleteProperty(target, name);
+  return target;
 }
 
-/** A plain object or an instance of the app's class, as opposed to a `Date`, a `Map` or a `Buffer`. */
-function isRecord(value: unknown): value is object {
-  return Object.prototype.toString.call(value) === '[object Object]';
+function copyData(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyData);
+  if (!hasFields(value) || Reflect.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, copyData(field)]));
+}
+
+function getField(value: unknown, name: string): unknown {
+  return hasFields(value) ? Reflect.get(value, name) : undefined;
+}
+
+/** An array, a plain object or an instance of the app's class, as opposed to a `Date`, a `Map` or a `Buffer`. */
+function hasFields(value: unknown): value is object {
+  return Array.isArray(value) || Object.prototype.toString.call(value) === '[object Object]';
 }
