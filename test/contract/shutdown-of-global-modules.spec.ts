@@ -37,7 +37,7 @@ contract('a global module that publishes in onApplicationShutdown(), as a job of
   }
 
   const receipt = { attempts: 1 };
-  const advice = { code: 'STAN_CLOSED', message: expect.stringMatching(/import StanModule first.*isGlobal: true/) };
+  const advice = { code: 'STAN_CLOSED', message: expect.stringMatching(/import StanModule before it.*isGlobal: true/) };
 
   it.each([
     ['forRoot() is imported after it', (queue: Queue) => [queue(), forRoot()]],

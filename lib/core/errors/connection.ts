@@ -225,7 +225,7 @@ export function createShutDownError(action: string): StanClosedError {
   const error = new StanClosedError(action);
   error.message =
     `cannot ${action}: the app's shutdown has already closed this client; if the caller shuts down later, as BullModule ` +
-    'may, import StanModule first in the root module (register() needs isGlobal: true); otherwise await the call before app.close()';
+    'may, import StanModule before it in the root module (register() needs isGlobal: true); otherwise await the call before app.close()';
   // The stack begins with the message.
   Error.captureStackTrace(error, createShutDownError);
   return error;

@@ -385,7 +385,7 @@ describe('close', () => {
 });
 
 describe('a call after onApplicationShutdown()', () => {
-  const advice = 'import StanModule first';
+  const advice = 'import StanModule before it';
   const getError = (client: ClientStan) => client.emitAsync('a', 1).then(String, String);
 
   it.each<[string, (client: ClientStan) => Promise<unknown>]>([
