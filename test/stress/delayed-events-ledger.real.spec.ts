@@ -82,7 +82,7 @@ it('delayed events need no operator after a service has raised the replicas of a
   const { connection, streams, waitForReplicas } = await connectOperator(nodes);
   await eventually(() => streams.add({ name: 'order', subjects: ['order', 'history'] }), patiently);
   const payload = Buffer.alloc(1_000_000);
-  for (const _ of upTo(1_500)) await connection.request('history', payload, { timeout: 20_000 });
+  for (let count = 0; count < 1_500; count += 1) await connection.request('history', payload, { timeout: 20_000 });
   await ledger.startInstance(toBroker(nodes));
   await ledger.emit(toBroker(nodes), 30_000);
   const startedAtMs = Date.now();

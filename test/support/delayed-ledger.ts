@@ -97,7 +97,8 @@ export class DelayedLedger {
     await quietFor(Math.max(0, this.lastDueAtMs - Date.now()));
     const actions: string[] = [];
     let heldCount = 0;
-    for (let sinceMs = Date.now(); this.missing.length > 0 && Date.now() - sinceMs < 90_000; await quietFor(500)) {
+    for (let sinceMs = Date.now(); this.missing.length > 0 && Date.now() - sinceMs < 90_000;) {
+      await quietFor(500);
       for (const advice of await this.findAdvice(broker)) {
         const { length } = this.missing;
         const action = await follow(advice);

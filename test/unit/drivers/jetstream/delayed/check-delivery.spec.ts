@@ -54,7 +54,7 @@ describe('checkDelivery, at noon on the clock of the server', () => {
     const setup = { api, later, version: '2.15.2', getSource: async () => ({ consumer }) };
     return checkDelivery(setup as never, 'orders').then(
       () => undefined,
-      (error) => `${error.message}; ${error.classification.advice}`,
+      (error: unknown) => `${String(error)}; ${(error as JetStreamApiError).classification.advice}`,
     );
   }
 
