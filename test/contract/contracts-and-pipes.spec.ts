@@ -221,6 +221,7 @@ contract('a contract with a ValidationPipe', (t) => {
     let ticks = 0;
     class Sku {
       readonly kind = 'sku';
+      // eslint-disable-next-line no-restricted-syntax -- a value class of an app
       readonly #text: string;
       constructor(text) {
         this.#text = text;
