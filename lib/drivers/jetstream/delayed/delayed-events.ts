@@ -34,6 +34,8 @@ interface Route {
   validUntilMs: number;
 }
 
+/** Source: nats-server 2.15.2 server/errors.json (JSClusterNotAvailErr). */
+const noLeader = 10_008;
 /** Upper bound of the header names, numbers and ids that the server adds on the way to the target. */
 const addedHeaderBytes = 220;
 /** Upper bound of the schedule's headers, without its subjects, and of the store's record around it. */
@@ -249,7 +251,7 @@ export class DelayedEvents {
       await purgeDelivered(this.api, later, source);
     } catch (error) {
       // It must not fail a publish, and is tried again at the next check.
-      if (error instanceof JetStreamApiError && error.isTimeout) return source;
+      if (error instanceof JetStreamApiError && (error.isTimeout || error.errorCode === noLeader)) return source;
       const { name } = later.config;
       const reason = `events that were already delivered pile up in "${name}": ${errorText(error)}`;
       this.warnOnce(source.pattern, configurationError(reason, `allow reading and purging "${name}"`));
