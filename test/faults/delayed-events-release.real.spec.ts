@@ -11,7 +11,7 @@ import {
 } from '../support/delayed-ledger.js';
 import { startJetStreamCluster } from '../support/jetstream-topologies.js';
 import { startNatsWithConfig } from '../support/nats-config.js';
-import { natsServerDelaySupport } from '../support/real-server.js';
+import { natsServerDelaySupport, natsServerMinor } from '../support/real-server.js';
 import { runCommand } from '../support/run-command.js';
 import { eventually, quietFor } from '../support/wait.js';
 import { readTable, toPermissions } from './permissions/fixture.js';
@@ -19,7 +19,7 @@ import { readTable, toPermissions } from './permissions/fixture.js';
 const streamNames = ['later', ...ledgerSubjects].sort();
 const patiently = { timeoutMs: 90_000, intervalMs: 100 };
 
-describe.skipIf(natsServerDelaySupport() !== 'durable')('needs nats-server 2.14', { timeout: 240_000 }, () => {
+describe.skipIf(natsServerMinor() < 15)('raised replicas (needs nats-server 2.15)', { timeout: 240_000 }, () => {
   it('a service that raises the replicas steps down the streams of delayed events, and no others', async () => {
     const [{ nodes }, ledger] = [await startJetStreamCluster('none'), new DelayedLedger()];
     const { connection } = await connectOperator(nodes);
@@ -52,28 +52,34 @@ describe.skipIf(natsServerDelaySupport() !== 'durable')('needs nats-server 2.14'
     for (const { text } of findWarnings()) await runAdvice(nodes[0]!, text);
     await eventually(() => expect(ledger.missing).toEqual([]), patiently);
   });
-
-  it('doctor reports the events that fell due while the store was full, until a restart releases them', async () => {
-    const { server } = await startNatsWithConfig('jetstream { max_file_store: 10MB }');
-    const [broker, ledger] = [toBroker([server]), new DelayedLedger()];
-    const findOverdue = async () =>
-      JSON.parse((await runCommand(broker, 'doctor', '--json')).out).filter(({ rule }) => rule.startsWith('delayed'));
-    await ledger.startInstance(broker);
-    await ledger.emit(broker, 12_000);
-    const purge = await fillStore([server]);
-    await quietFor(3_000);
-    await purge();
-    await quietFor(27_000);
-    const overdue = {
-      finding: expect.stringContaining('has not released'),
-      remedy: expect.stringContaining('restart'),
-    };
-    await eventually(async () => expect(await findOverdue()).toContainEqual(expect.objectContaining(overdue)), {
-      ...patiently,
-      intervalMs: 1_000,
-    });
-    await server.restart();
-    await eventually(() => expect(ledger.missing).toEqual([]), patiently);
-    await eventually(async () => expect(await findOverdue()).toEqual([]), { ...patiently, intervalMs: 1_000 });
-  });
 });
+
+describe.skipIf(natsServerDelaySupport() !== 'durable')(
+  'a full store (needs nats-server 2.14)',
+  { timeout: 240_000 },
+  () => {
+    it('doctor reports the events that fell due while the store was full, until a restart releases them', async () => {
+      const { server } = await startNatsWithConfig('jetstream { max_file_store: 10MB }');
+      const [broker, ledger] = [toBroker([server]), new DelayedLedger()];
+      const findOverdue = async () =>
+        JSON.parse((await runCommand(broker, 'doctor', '--json')).out).filter(({ rule }) => rule.startsWith('delayed'));
+      await ledger.startInstance(broker);
+      await ledger.emit(broker, 12_000);
+      const purge = await fillStore([server]);
+      await quietFor(3_000);
+      await purge();
+      await quietFor(27_000);
+      const overdue = {
+        finding: expect.stringContaining('has not released'),
+        remedy: expect.stringContaining('restart'),
+      };
+      await eventually(async () => expect(await findOverdue()).toContainEqual(expect.objectContaining(overdue)), {
+        ...patiently,
+        intervalMs: 1_000,
+      });
+      await server.restart();
+      await eventually(() => expect(ledger.missing).toEqual([]), patiently);
+      await eventually(async () => expect(await findOverdue()).toEqual([]), { ...patiently, intervalMs: 1_000 });
+    });
+  },
+);

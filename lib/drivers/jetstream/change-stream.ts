@@ -4,13 +4,16 @@ import { errorText } from '../../core/errors/describe.js';
 import { isDoneWithin, pauseFor, systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
 import { formatDuration } from '../../core/util/format.js';
+import { isOlder, mayStallAfterScaleUp } from './connection/server-version.js';
 import { adviseStepDown, hasDelayedEvents } from './delayed/schedule.js';
-import { isForbidden } from './jetstream-api.js';
+import { isForbidden, JetStreamApiError } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from './jetstream-api.js';
 
 export interface StreamChangeHost {
   /** Aborted when the driver closes. */
   readonly stopped: AbortSignal;
+  /** Of the connected server. */
+  version(): string;
   onWarning(error: StanError): void;
 }
 
@@ -34,46 +37,55 @@ export async function changeStream(
   host: StreamChangeHost,
   clock: Clock = systemClock,
 ): Promise<StreamConfig> {
-  const updated = await api.updateStream({ ...existing, ...changes });
+  const wanted = { ...existing, ...changes };
   const { num_replicas: before = 1 } = existing;
-  if ((updated.config.num_replicas ?? 1) > before)
-    await isDoneWithin(
-      maxWaitMs,
-      finishScaleUp(api.withTimeout(requestTimeoutMs), updated, before, host, clock),
-      clock,
-    );
+  const finish = async (updated: ScaledStream): Promise<void> => {
+    if ((updated.config.num_replicas ?? 1) > before)
+      await finishScaleUp(api.withTimeout(requestTimeoutMs), updated, before, host, clock);
+  };
+  const updated = await api.updateStream(wanted).catch((error: unknown) => {
+    // A cluster that is copying other streams may apply the update after the timeout.
+    if (error instanceof JetStreamApiError && error.isTimeout) void finish({ config: wanted });
+    throw error;
+  });
+  await isDoneWithin(maxWaitMs, finish(updated), clock);
   return updated.config;
 }
 
+type ScaledStream = Pick<StreamInfo, 'config' | 'cluster'>;
+
 /**
- * Waits for the new replicas. If a stream with delayed events had one replica, it then steps the leader down once: that
- * leader neither restarts its sources nor retries the schedules that fired during the change. Never rejects.
- * Source: nats-server 2.15.2 server/stream.go (skipTeardown).
+ * Waits for the new replicas. If the first leader may stall delayed events, it then steps that leader down once, or logs
+ * the command. Never rejects.
  */
 async function finishScaleUp(
   api: JetStreamApi,
-  updated: StreamInfo,
+  updated: ScaledStream,
   replicasBefore: number,
   host: StreamChangeHost,
   clock: Clock,
 ): Promise<void> {
-  const { name } = updated.config;
-  const startedAtMs = clock.nowMs();
-  let [info, firstLeader, hasFirstLeader] = [updated, updated.cluster?.leader, replicasBefore === 1];
-  const needsStepDown = (): boolean => hasFirstLeader && hasDelayedEvents(info.config);
+  const { name, num_replicas: replicas = 1 } = updated.config;
+  const [startedAtMs, version] = [clock.nowMs(), host.version()];
+  // An older server can report a replica as current although it lacks events, and then make it the leader.
+  const isSafe = !isOlder(version, [2, 15]);
+  let [info, firstLeader] = [updated, updated.cluster?.leader];
+  let mayStall = replicasBefore === 1 && mayStallAfterScaleUp(version);
+  const needsStepDown = (): boolean => mayStall && hasDelayedEvents(info.config);
   let failure: unknown;
   while (!host.stopped.aborted && !isForbidden(failure)) {
     const waitedMs = clock.nowMs() - startedAtMs;
-    if (waitedMs >= (needsStepDown() ? background.maxWaitMs : maxWaitMs)) break;
+    if (waitedMs >= (isSafe && needsStepDown() ? background.maxWaitMs : maxWaitMs)) break;
     try {
       failure = undefined;
       info = await api.streamInfo(name);
       firstLeader ??= info.cluster?.leader;
-      if (hasAllReplicas(info)) {
+      if (hasReplicas(info, replicas)) {
         // Another instance may have raised the stream at the same time, and replaced the leader.
         if (!needsStepDown() || info.cluster?.leader !== firstLeader) return;
+        if (!isSafe) break;
         await api.request(`STREAM.LEADER.STEPDOWN.${name}`);
-        hasFirstLeader = false;
+        mayStall = false;
       }
     } catch (error) {
       failure = error;
@@ -82,17 +94,18 @@ async function finishScaleUp(
     if (!isForbidden(failure)) await pauseFor(clock, pauseMs, host.stopped).catch(() => undefined);
   }
   if (!needsStepDown()) return;
-  const unready = `its new replicas were not current after ${formatDuration(clock.nowMs() - startedAtMs)}`;
+  failure ??= `its new replicas were not current after ${formatDuration(clock.nowMs() - startedAtMs)}`;
   const about = `the stream "${name}" needs a new leader, or its delayed events may stop`;
-  const advice = adviseStepDown(name);
-  host.onWarning(
-    new SubscribeFailedError(name, failure === undefined ? unready : errorText(failure), { about, advice }),
-  );
+  const reason = isSafe ? errorText(failure) : `on nats-server ${version}, a new replica may lack older events`;
+  const check = isSafe
+    ? ''
+    : `; if its first sequence has then risen, repeat that with --preferred ${firstLeader ?? 'OLD_LEADER'}`;
+  host.onWarning(new SubscribeFailedError(name, reason, { about, advice: adviseStepDown(name) + check }));
 }
 
-function hasAllReplicas({ config, cluster }: StreamInfo): boolean {
+function hasReplicas({ cluster }: ScaledStream, count: number): boolean {
   if (cluster === undefined) return true;
   const { leader, replicas: followers = [], desired } = cluster;
   const currentCount = 1 + followers.filter(({ current }) => current).length;
-  return leader !== undefined && desired === undefined && currentCount >= (config.num_replicas ?? 1);
+  return leader !== undefined && desired === undefined && currentCount >= count;
 }

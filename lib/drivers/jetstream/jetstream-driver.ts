@@ -124,13 +124,14 @@ export class JetStreamDriver implements Driver {
     this.inboxPrefix = getInboxPrefix(options);
     const onWarning = (error: StanError): void => this.reconnector.emit({ type: 'warning', error });
     const mappings = new SubjectMappings(() => this.flushedConnection(), `${this.inboxPrefix}.${this.id}.trace.`);
-    const streamHost = { stopped: this.reconnector.stopped, onWarning };
+    const version = (): string => this.connection?.info?.version ?? '';
+    const streamHost = { stopped: this.reconnector.stopped, version, onWarning };
     const own = new OwnStreams(this.api, jetstream, streamHost);
     this.streams = new JetStreamStreams(this.api, jetstream, mappings, own, streamHost);
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
       reconnector: this.reconnector,
       timeoutMs: options.connectTimeoutMs,
-      version: () => this.connection?.info?.version ?? '',
+      version,
       subscribedSubjects: () => [...this.subscriptions.all].map(({ subject }) => subject),
     });
     this.consumersByStream = new StreamIndex(this.api, this.reconnector.clock, (name) => this.api.consumerNames(name));

@@ -13,14 +13,19 @@ const advice = 'once its replicas are current, run "nats stream cluster step-dow
  * Changes a stream with one replica, whose leader is "a". The server reports `server.cluster`, or fails if that is an
  * error. It rejects a step-down with `server.rejection`.
  */
-function change(changes: object, cluster: object, existing = {}) {
+function change(
+  changes: object,
+  cluster: object,
+  existing = {},
+  { version = '2.15.2', updateError = undefined as Error | undefined } = {},
+) {
   const server = { cluster, rejection: undefined as Error | undefined, infoCount: 0 };
   const before = { name: 'orders', num_replicas: 1, ...existing };
   const config = { ...before, ...changes };
   const [results, requests, warnings]: unknown[][] = [[], [], []];
   const api = {
     withTimeout: () => api,
-    updateStream: async () => ({ config, cluster: { leader: 'a' } }),
+    updateStream: async () => (updateError ? Promise.reject(updateError) : { config, cluster: { leader: 'a' } }),
     streamInfo: async () => {
       server.infoCount += 1;
       if (server.cluster instanceof Error) throw server.cluster;
@@ -32,8 +37,15 @@ function change(changes: object, cluster: object, existing = {}) {
     },
   };
   const [clock, driver] = [new FakeClock(), new AbortController()];
-  const host = { stopped: driver.signal, onWarning: ({ message }) => void warnings.push(message) };
-  void changeStream(api as never, before, changes, host, clock).then((updated) => results.push(updated));
+  const host = {
+    stopped: driver.signal,
+    version: () => version,
+    onWarning: ({ message }) => void warnings.push(message),
+  };
+  void changeStream(api as never, before, changes, host, clock).then(
+    (updated) => results.push(updated),
+    (error: unknown) => results.push(error),
+  );
   const advance = (ms) => clock.advance(0).then(() => clock.advance(ms));
   return { server, clock, results, config, requests, warnings, advance, close: () => driver.abort() };
 }
@@ -144,4 +156,27 @@ it('logs the command if the driver closes during the copy', async () => {
   close();
   await advance(0);
   expect(warnings).toEqual([expect.stringContaining(advice)]);
+});
+
+it('steps the leader down if the server applies an update after its timeout', async () => {
+  const cause = Object.assign(new Error('timeout'), { name: 'TimeoutError' });
+  const updateError = new JetStreamApiError('no response', 503, 0, { cause });
+  const { advance, server, requests, results } = change({ num_replicas: 3 }, { leader: 'a' }, later, { updateError });
+  await advance(3_000);
+  expect([results, requests]).toEqual([[updateError], []]);
+  server.cluster = ready;
+  await advance(3_600_000);
+  expect(requests).toHaveLength(1);
+});
+
+it.each(['2.14.4', '2.14.12'])('only logs the command on %s, whose new replicas may lack events', async (version) => {
+  const { advance, requests, warnings } = change({ num_replicas: 3 }, ready, later, { version });
+  await advance(0);
+  expect([requests, warnings]).toEqual([[], [expect.stringMatching(/step-down orders".*--preferred a$/)]]);
+});
+
+it.each(['2.12.7', '2.14.3'])('keeps the first leader on %s, where it does not stall', async (version) => {
+  const { advance, requests, results, warnings } = change({ num_replicas: 3 }, ready, later, { version });
+  await advance(0);
+  expect([results.length, requests, warnings]).toEqual([1, [], []]);
 });

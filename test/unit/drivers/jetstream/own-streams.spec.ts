@@ -21,7 +21,11 @@ function setUp(purpose, { stream = {}, ...options }: Record<string, unknown>, se
   const given = { ...(stream as object), given: Object.keys(stream as object) };
   const resolved = { streams: 'create', existing: 'keep', ...options, stream: given };
   const warnings: string[] = [];
-  const host = { stopped: new AbortController().signal, onWarning: ({ message }) => void warnings.push(message) };
+  const host = {
+    stopped: new AbortController().signal,
+    version: () => '2.15.2',
+    onWarning: ({ message }) => void warnings.push(message),
+  };
   const own = new OwnStreams(api as never, resolved as never, host);
   return { own, server, warnings, reconcile: (replicas?: number) => own.reconcile(purpose, server.config, replicas) };
 }
