@@ -39,17 +39,21 @@ export async function changeStream(
 ): Promise<StreamConfig> {
   const wanted = { ...existing, ...changes };
   const { num_replicas: before = 1 } = existing;
-  const finish = async (updated: ScaledStream): Promise<void> => {
-    if ((updated.config.num_replicas ?? 1) > before)
-      await finishScaleUp(api.withTimeout(requestTimeoutMs), updated, before, host, clock);
-  };
-  const updated = await api.updateStream(wanted).catch((error: unknown) => {
-    // A cluster that is copying other streams may apply the update after the timeout.
-    if (error instanceof JetStreamApiError && error.isTimeout) void finish({ config: wanted });
-    throw error;
-  });
-  await isDoneWithin(maxWaitMs, finish(updated), clock);
-  return updated.config;
+  if ((wanted.num_replicas ?? 1) <= before) return (await api.updateStream(wanted)).config;
+  const finish = (updated: ScaledStream): Promise<unknown> =>
+    isDoneWithin(maxWaitMs, finishScaleUp(api.withTimeout(requestTimeoutMs), updated, before, host, clock), clock);
+  try {
+    const updated = await api.updateStream(wanted);
+    await finish(updated);
+    return updated.config;
+  } catch (error) {
+    if (!(error instanceof JetStreamApiError) || !error.isTimeout) throw error;
+    // During a copy or an election, a cluster may apply the update without replying in time.
+    await finish({ config: wanted });
+    const { config } = await api.streamInfo(wanted.name);
+    if (config.num_replicas !== wanted.num_replicas) throw error;
+    return config;
+  }
 }
 
 type ScaledStream = Pick<StreamInfo, 'config' | 'cluster'>;

@@ -19,9 +19,9 @@ function change(
   existing = {},
   { version = '2.15.2', updateError = undefined as Error | undefined } = {},
 ) {
-  const server = { cluster, rejection: undefined as Error | undefined, infoCount: 0 };
   const before = { name: 'orders', num_replicas: 1, ...existing };
   const config = { ...before, ...changes };
+  const server = { config, cluster, rejection: undefined as Error | undefined, infoCount: 0 };
   const [results, requests, warnings]: unknown[][] = [[], [], []];
   const api = {
     withTimeout: () => api,
@@ -29,7 +29,7 @@ function change(
     streamInfo: async () => {
       server.infoCount += 1;
       if (server.cluster instanceof Error) throw server.cluster;
-      return { config, cluster: server.cluster };
+      return { config: server.config, cluster: server.cluster };
     },
     request: async (subject) => {
       requests.push(subject);
@@ -158,15 +158,25 @@ it('logs the command if the driver closes during the copy', async () => {
   expect(warnings).toEqual([expect.stringContaining(advice)]);
 });
 
-it('steps the leader down if the server applies an update after its timeout', async () => {
-  const cause = Object.assign(new Error('timeout'), { name: 'TimeoutError' });
-  const updateError = new JetStreamApiError('no response', 503, 0, { cause });
-  const { advance, server, requests, results } = change({ num_replicas: 3 }, { leader: 'a' }, later, { updateError });
+const timeout = Object.assign(new Error('timeout'), { name: 'TimeoutError' });
+const updateError = new JetStreamApiError('no response', 503, 0, { cause: timeout });
+
+it('succeeds and steps the leader down if the server applies an update without replying in time', async () => {
+  const { advance, server, requests, results, config } = change({ num_replicas: 3 }, { leader: 'a' }, later, {
+    updateError,
+  });
   await advance(3_000);
-  expect([results, requests]).toEqual([[updateError], []]);
+  expect([results, requests]).toEqual([[], []]);
   server.cluster = ready;
   await advance(3_600_000);
-  expect(requests).toHaveLength(1);
+  expect([results, requests.length]).toEqual([[config], 1]);
+});
+
+it('rejects after five seconds if the server has not applied an update that timed out', async () => {
+  const { advance, server, requests, results } = change({ num_replicas: 3 }, { leader: 'a' }, later, { updateError });
+  server.config = { ...server.config, num_replicas: 1 };
+  await advance(5_000);
+  expect([results, requests]).toEqual([[updateError], []]);
 });
 
 it.each(['2.14.4', '2.14.12'])('only logs the command on %s, whose new replicas may lack events', async (version) => {
