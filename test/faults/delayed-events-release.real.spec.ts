@@ -7,9 +7,9 @@ import {
   fillStore,
   ledgerSubjects,
   productionOptions,
+  startCluster,
   toBroker,
 } from '../support/delayed-ledger.js';
-import { startJetStreamCluster } from '../support/jetstream-topologies.js';
 import { startNatsWithConfig } from '../support/nats-config.js';
 import { natsServerDelaySupport, natsServerMinor } from '../support/real-server.js';
 import { runCommand } from '../support/run-command.js';
@@ -21,7 +21,7 @@ const patiently = { timeoutMs: 90_000, intervalMs: 100 };
 
 describe.skipIf(natsServerMinor() < 15)('raised replicas (needs nats-server 2.15)', { timeout: 240_000 }, () => {
   it('a service that raises the replicas steps down the streams of delayed events, and no others', async () => {
-    const [{ nodes }, ledger] = [await startJetStreamCluster('none'), new DelayedLedger()];
+    const [nodes, ledger] = [await startCluster(), new DelayedLedger()];
     const { connection } = await connectOperator(nodes);
     const steppedDown = new Set();
     connection.subscribe('$JS.API.STREAM.LEADER.STEPDOWN.*', {
@@ -41,7 +41,7 @@ describe.skipIf(natsServerMinor() < 15)('raised replicas (needs nats-server 2.15
       { user: 'operator', password: 'secret' },
     ];
     const config = `authorization: ${JSON.stringify({ users })}\nno_auth_user: operator`;
-    const [{ nodes }, ledger] = [await startJetStreamCluster('none', { config }), new DelayedLedger()];
+    const [nodes, ledger] = [await startCluster({ config }), new DelayedLedger()];
     await ledger.startInstance(toBroker(nodes));
     await ledger.emit(toBroker(nodes), 4_000);
     const connection = { user: 'shop', pass: 'secret' };

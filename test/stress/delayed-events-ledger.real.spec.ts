@@ -15,9 +15,9 @@ import {
   fillStore,
   ledgerSubjects,
   productionOptions,
+  startCluster,
   toBroker,
 } from '../support/delayed-ledger.js';
-import { startJetStreamCluster } from '../support/jetstream-topologies.js';
 import { startNatsWithConfig } from '../support/nats-config.js';
 import { eventually, quietFor } from '../support/wait.js';
 
@@ -40,12 +40,21 @@ function createFolder() {
   return folder;
 }
 
-async function startCluster(options = {}) {
-  return (await startJetStreamCluster('none', options)).nodes;
-}
-
 async function startSingle({ config = '' } = {}) {
   return [(await startNatsWithConfig(config)).server];
+}
+
+/** The tool can send its first chunk before its server has a route for it. The manual then says to start over. */
+async function restore(nodes, name, folder, annotate) {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await nats(nodes, 'backup', 'restore', 'stream', join(folder, name), '--replicas', '3');
+    } catch (error) {
+      if (attempt === 5 || !String(error).includes('no responders')) throw error;
+      await annotate(`the restore of "${name}" got no responders, and is repeated`);
+      await eventually(() => nats(nodes, 'stream', 'rm', name, '--force'), patiently);
+    }
+  }
 }
 
 /** Applies the ledger's rule, and expects health to recover. Resolves with the actions that were advised. */
@@ -151,8 +160,7 @@ it.for([
   await Promise.all(nodes.map((node) => node.kill()));
   // A cleanup 30 s after the start of a cluster deletes the consumers of a stream that is being restored.
   await quietFor(Math.max(0, startedAtMs + 40_000 - Date.now()));
-  for (const name of [...names].sort())
-    await nats(target, 'backup', 'restore', 'stream', join(folder, name), '--replicas', '3');
+  for (const name of [...names].sort()) await restore(target, name, folder, test.annotate);
   const { waitForReplicas } = await connectOperator(target);
   for (const name of names) await waitForReplicas(name);
   await ledger.startInstance(toBroker(target, productionOptions));

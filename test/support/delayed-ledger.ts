@@ -5,6 +5,7 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { expect } from 'vitest';
 import { cleanUpAfterTest } from './cleanup.js';
 import { listenerFor, upTo } from './contract.js';
+import { startJetStreamCluster } from './jetstream-topologies.js';
 import type { RealServer } from './real-server.js';
 import { runCommand } from './run-command.js';
 import { startStanApp, startStanClient } from './stan-app.js';
@@ -34,6 +35,16 @@ export async function connectOperator(nodes: readonly RealServer[]) {
       expect(cluster).not.toHaveProperty('desired');
     }, patiently);
   return { connection, streams, waitForReplicas };
+}
+
+/** Resolves once the cluster can place three replicas. It has a leader before it has seen all its servers. */
+export async function startCluster(options = {}): Promise<readonly RealServer[]> {
+  const { nodes } = await startJetStreamCluster('none', options);
+  const { streams, waitForReplicas } = await connectOperator(nodes);
+  await eventually(() => streams.add({ name: 'probe', num_replicas: 3 }), patiently);
+  await waitForReplicas('probe');
+  await streams.delete('probe');
+  return nodes;
 }
 
 /** Publishes to a new stream until the server has no space left. Resolves with a function that purges that stream. */
