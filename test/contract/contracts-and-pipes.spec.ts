@@ -253,6 +253,32 @@ contract('a contract with a ValidationPipe', (t) => {
       const received = await receive(type, { at: iso, count: '3', ...sent }, { pipes: [new ValidationPipe(implicit)] });
       expect(received).toEqual({ at: new Date(iso), count: 3, extra });
     });
+
+    it('to the base class that the parameter declares', async () => {
+      class WithEmail extends Implicit {
+        @IsString() email!: string;
+      }
+      const pipes = [new ValidationPipe({ ...implicit, whitelist: true })];
+      const received = await receive(WithEmail, { at: iso, count: '3', email: 'a@b.c' }, { type: Implicit, pipes });
+      expect(received).toEqual({ at: new Date(iso), count: 3 });
+    });
+
+    it('with an async transform, and starts no call that the handler cannot await', async () => {
+      let calls = 0;
+      class Lookup {
+        @Transform(async ({ value }) => ((calls += 1), await value)) @Allow() user!: unknown;
+      }
+      class WithLookup {
+        @Type(() => Lookup) @Allow() lookup!: Lookup;
+      }
+      const received = (await receive(
+        WithLookup,
+        { lookup: { user: 7 } },
+        { pipes: [new ValidationPipe(implicit)] },
+      )) as WithLookup;
+      expect(await received.lookup.user).toBe(7);
+      expect(calls).toBe(2);
+    });
   });
 
   describe('keeps the subtype of a discriminator', () => {

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 
+import { isPromise } from './codec.js';
 import type { PayloadClass } from './schemas.js';
 
 /** Whether a contract has converted this instance of `type`, and a second conversion would change one of its values. */
@@ -8,8 +9,12 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
   if (conversion === undefined || typeof type !== 'function' || type === Object || !(value instanceof type))
     return false;
   try {
+    // Promises cannot be compared, and nothing would handle the rejections of those that a trial creates.
+    if (containsPromise(value)) return false;
     // A conversion may change its input, so it gets another instance. A copy would lack private fields.
     const again = conversion.convert(type as PayloadClass, alignFields(conversion.repeat(), value));
+    // `type` may be a base class, and that alone changes no value.
+    Reflect.setPrototypeOf(again, Reflect.getPrototypeOf(value));
     return !isKept(value, again, value) && !isKept(value, again, conversion.repeat());
   } catch {
     return true;
@@ -57,6 +62,10 @@ function alignFields(target: unknown, source: unknown): unknown {
     if (Object.hasOwn(source, name)) Reflect.set(target, name, alignFields(field, getField(source, name)));
     else Reflect.deleteProperty(target, name);
   return target;
+}
+
+function containsPromise(value: unknown): boolean {
+  return isPromise(value) || (hasFields(value) && Object.values(value).some(containsPromise));
 }
 
 function copyData(value: unknown): unknown {
