@@ -57,13 +57,16 @@ describe('an app bundled into one file, without node_modules', () => {
     import { Module } from '@nestjs/common';
     import { NestFactory } from '@nestjs/core';
     import { ExpressAdapter } from '@nestjs/platform-express';
+    import { Type } from 'class-transformer';
     import { IsString } from 'class-validator';
     import { defineEvents } from 'nestjs-stan';
     import { StanDashboardModule } from 'nestjs-stan/dashboard';
     class TicketCreated {}
     IsString()(TicketCreated.prototype, 'id');
     const events = defineEvents({ 'ticket:created': TicketCreated });
-    events.read('ticket:created', { id: 'a' }).then(({ id }) => console.log(id));
+    Type(() => Object, { discriminator: { property: 'kind', subTypes: [] } })(TicketCreated.prototype, 'seat');
+    const ticket = { id: 'a', seat: { kind: 'box' } };
+    events.read('ticket:created', ticket).then(({ id }) => console.log(id, ticket.seat.kind));
 
     class AppModule {}
     Module({ imports: [StanDashboardModule.forRoot({ auth: 'none' })] })(AppModule);
@@ -115,7 +118,7 @@ describe('an app bundled into one file, without node_modules', () => {
       await bundle(join(sources, 'app.mjs'), file);
       // A path into the project would let the bundle load what it lacks.
       writeFileSync(file, readFileSync(file, 'utf8').replaceAll(project, '/nowhere'));
-      expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a\ntrue\n');
+      expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a box\ntrue\n');
     },
   );
 });

@@ -5,6 +5,8 @@ import type { PayloadIssue } from '../errors/publish.js';
 import classPackages from './class-packages.cjs';
 import { isPromise } from './codec.js';
 import { convertPayload } from './converted-payloads.js';
+import { keepDiscriminators } from './discriminators.js';
+import type { TransformerStorage } from './discriminators.js';
 import { TypeOnlyPayload, boundIssues } from './schemas.js';
 import type {
   CheckResult,
@@ -124,7 +126,9 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
       { owner },
     );
   const transformer = classPackages.classTransformer(notInstalled('class-transformer', option, owner));
-  const convert = (target: PayloadClass, value: unknown): object => transformer.plainToClass(target, value) as object;
+  const transformerStorage = classPackages.transformerStorage() as TransformerStorage | undefined;
+  const convert = (target: PayloadClass, value: unknown): object =>
+    keepDiscriminators(transformerStorage, () => transformer.plainToClass(target, value) as object);
   const run = (value: unknown, shouldRun: ConstraintFilter): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };

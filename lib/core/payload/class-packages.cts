@@ -1,5 +1,7 @@
 // CommonJS, and a separate file in the package: webpack does not follow `require()` in an ES module.
 
+declare const __webpack_require__: unknown;
+
 type ToError = (cause: unknown) => Error;
 
 /** The part of class-transformer that is used. */
@@ -27,6 +29,19 @@ const classPackages = {
       return require('class-transformer') as ClassTransformer;
     } catch (cause) {
       throw notInstalled(cause);
+    }
+  },
+
+  /** class-transformer exports it only from this file. webpack bundles its `esm5` build, which has its own storage. */
+  transformerStorage(): unknown {
+    try {
+      const file: unknown =
+        typeof __webpack_require__ === 'function'
+          ? require('class-transformer/esm5/storage')
+          : require('class-transformer/cjs/storage');
+      return (file as { readonly defaultMetadataStorage?: unknown }).defaultMetadataStorage;
+    } catch {
+      return undefined;
     }
   },
 };

@@ -15,6 +15,7 @@ import { assertEmittable, emptiedIn } from '../payload/json-limits.js';
 import { RoundTripCheck } from '../payload/round-trip-check.js';
 import { queueMicrotask, systemClock } from '../util/clock.js';
 import type { EncodedData } from '../util/encoded-data.js';
+import { WarningFilter } from '../util/warning-filter.js';
 import { CancelOrder } from './cancel-order.js';
 import { isStanRecord, toGivenEvent, toOutgoingHeaders } from './outgoing-event.js';
 import { PendingEncodings } from './pending-encodings.js';
@@ -36,6 +37,7 @@ export class Publisher {
   private readonly checkOptions: EmitOptionsCheck;
   /** Unset with a custom serializer, whose counterpart in the receivers is unknown. */
   private readonly roundTrip: RoundTripCheck | undefined;
+  private readonly toJsonWarnings = new WarningFilter();
 
   constructor(private readonly setup: PublisherSetup) {
     this.checkOptions = createUnknownOptionCheck(setup.warn);
@@ -162,11 +164,26 @@ export class Publisher {
       encodedBeforeValidation = new Promise((resolve) => resolve(encoder.encode(subject, pending, metadata)));
       encodedBeforeValidation.catch(() => undefined);
     });
-    if (!(checked instanceof Promise))
-      return this.sampleRoundTrip(subject, checked, encoder.encode(subject, checked, metadata));
+    if (!(checked instanceof Promise)) return this.finishEncoding(subject, data, checked, metadata);
     return checked.then((valid: unknown) =>
-      this.sampleRoundTrip(subject, valid, encodedBeforeValidation ?? encoder.encode(subject, valid, metadata)),
+      this.finishEncoding(subject, data, valid, metadata, encodedBeforeValidation),
     );
+  }
+
+  /** From schema version 2 on, `valid` is a copy of `data`. Handlers may need what `toJSON()` hides, so this only warns. */
+  private finishEncoding(
+    subject: string,
+    data: unknown,
+    valid: unknown,
+    metadata: unknown,
+    encoded?: Promise<EncodedData>,
+  ): EncodedData | Promise<EncodedData> {
+    if (valid !== data && hasToJson(data) && !hasToJson(valid) && this.toJsonWarnings.allows(subject))
+      this.setup.warn(
+        `the event for "${subject}" has a toJSON(), which is not called from schema version 2 on, so the properties ` +
+          'that it hides are stored too; publish a plain object with only the properties to send',
+      );
+    return this.sampleRoundTrip(subject, valid, encoded ?? this.setup.encoder.encode(subject, valid, metadata));
   }
 
   /** Checks for some events that the contract still accepts them after JSON. Returns `encoded` without waiting for that. */
@@ -341,4 +358,8 @@ export function patternText(pattern: unknown): string {
 
 function asError(error: unknown): Error {
   return isError(error) ? error : new Error(describeError(error).message, { cause: error });
+}
+
+function hasToJson(value: unknown): boolean {
+  return typeof (value as { readonly toJSON?: unknown } | undefined)?.toJSON === 'function';
 }
