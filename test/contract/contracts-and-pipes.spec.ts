@@ -1,15 +1,16 @@
 // @module-tag slow
 import { randomUUID } from 'node:crypto';
-import { Controller, ValidationPipe } from '@nestjs/common';
+import { ValidationPipe } from '@nestjs/common';
 import type { ArgumentMetadata, PipeTransform, ValidationPipeOptions } from '@nestjs/common';
-import { Ctx, Payload } from '@nestjs/microservices';
 import { Expose, Transform, Type } from 'class-transformer';
 import { Allow, IsArray, IsBoolean, IsDate, IsInt, IsOptional, IsString, Max, ValidateNested } from 'class-validator';
 import { defineEvents, defineRequests, firstVersion, StanBatch, StanEventPattern } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
+import { changesIfConvertedAgain } from '../../lib/core/payload/converted-payloads.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
+import { createController } from '../support/piped-handler.js';
 import { latch } from '../support/wait.js';
 
 const toCents = Transform(({ value }) => Math.round(value * 100));
@@ -80,18 +81,6 @@ interface SetUp {
   readonly pipes?: PipeTransform[];
 }
 
-function createController(Pattern: MethodDecorator, { type, property }: SetUp, handle: (...args: never[]) => unknown) {
-  @Controller()
-  class Listener {
-    @Pattern
-    handle(@Payload(property) data: never, @Ctx() context: never): unknown {
-      return handle(data, context);
-    }
-  }
-  Reflect.defineMetadata('design:paramtypes', [type, Object], Listener.prototype, 'handle');
-  return Listener;
-}
-
 contract('a contract with a ValidationPipe', (t) => {
   function start(Pattern: MethodDecorator, setUp: SetUp, handle: (...args: never[]) => unknown) {
     return t.app({
@@ -142,6 +131,12 @@ contract('a contract with a ValidationPipe', (t) => {
           expect(Object.getPrototypeOf(received)).toBe((name === 'whitelist' ? Object : type).prototype);
         });
     });
+  });
+
+  it('keeps the input of a request only if a ValidationPipe gets its class', async () => {
+    const isRecorded = async (setUp: SetUp) =>
+      changesIfConvertedAgain(await request(Cents, { amount: 1 }, setUp), Cents);
+    expect([await isRecorded({}), await isRecorded({ pipes: [] })]).toEqual([true, false]);
   });
 
   describe('does not convert again', () => {

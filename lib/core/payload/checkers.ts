@@ -110,8 +110,8 @@ function toIssue({ message, path = [] }: StandardIssue): PayloadIssue {
 const validatorOptions: ValidatorOptions = { whitelist: true, forbidUnknownValues: true };
 
 /**
- * Validates payloads with a class-validator DTO. The handler gets an instance of the class, stripped of undeclared
- * properties.
+ * Validates payloads with a class-validator DTO. The handler gets an instance of the class, stripped of the
+ * properties without a validator.
  * @throws InvalidOptionError if the class has no decorators, or class-validator or class-transformer is not installed
  */
 export function dtoChecker(type: PayloadClass, option: string, owner: Owner): PayloadChecker {
@@ -129,10 +129,10 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   const transformerStorage = classPackages.transformerStorage() as TransformerStorage | undefined;
   const convert = (target: PayloadClass, value: unknown): object =>
     keepDiscriminators(transformerStorage, () => transformer.plainToClass(target, value) as object);
-  const run = (value: unknown, shouldRun: ConstraintFilter): ReturnType<PayloadChecker> => {
+  const run = (value: unknown, shouldRun: ConstraintFilter, isPiped?: boolean): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
-    const instance = convertPayload(convert, type, value);
+    const instance = convertPayload(convert, type, value, isPiped);
     // `validateSync()` takes a validator's promise for success, and users rarely declare such a validator as `async`.
     return withoutUnhandledRejections(storage, shouldRun, () => library.validate(instance, validatorOptions)).then(
       (errors) => dtoResult(instance, errors),
@@ -141,7 +141,7 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   // class-validator exports the name of each of its constraints, such as `IS_DATE`.
   const exported: unknown[] = Object.values(library);
   const isBuiltIn: ConstraintFilter = ({ name, async }) => !async && exported.includes(name);
-  const check: PayloadChecker = (value) => run(value, () => true);
+  const check: PayloadChecker = (value, isPiped) => run(value, () => true, isPiped);
   check.withoutIo = (value) => run(value, isBuiltIn);
   return check;
 }

@@ -81,12 +81,12 @@ export class ContractRules {
    * @throws SubjectNotInContractError if a wildcard handler receives a subject that the contract lacks
    * @throws the error of a validator, if the event was delivered and can be retried
    */
-  read({ subject, sequence }: Received, data: unknown): unknown {
+  read({ subject, sequence }: Received, data: unknown, isPiped?: boolean): unknown {
     const rules = this.getRules(subject, { isReceived: true });
     const received: Received = { subject, sequence };
     const version = this.readVersion(received, rules, data);
     const plain = isRecord(data) && Object.hasOwn(data, this.versionField) ? without(data, this.versionField) : data;
-    return this.advance(received, rules, version, plain);
+    return this.advance(received, rules, version, plain, isPiped);
   }
 
   /** Validates the JSON of data that has passed {@link toWire}, as far as that needs no I/O. */
@@ -96,8 +96,8 @@ export class ContractRules {
     return result?.issues;
   }
 
-  private advance(received: Received, rules: EventRules, version: number, data: unknown): unknown {
-    return after(run(rules.checkers, version, data), (result) => {
+  private advance(received: Received, rules: EventRules, version: number, data: unknown, isPiped?: boolean): unknown {
+    return after(run(rules.checkers, version, data, isPiped), (result) => {
       if ('cause' in result && received.sequence !== undefined && !isStackOverflow(result.cause))
         // eslint-disable-next-line @typescript-eslint/only-throw-error -- the app's own error, unchanged
         throw toValidatorError(result.cause);
@@ -106,7 +106,7 @@ export class ContractRules {
       const { upcast } = rules.versions[version] ?? {};
       if (upcast === undefined) return result.value;
       const upcasted = runUpcast(received, version + 1, () => upcast(result.value as never));
-      return this.advance(received, rules, version + 1, upcasted);
+      return this.advance(received, rules, version + 1, upcasted, isPiped);
     });
   }
 
@@ -197,11 +197,16 @@ function toRules(subject: string, definition: PayloadSchema | VersionedPayload):
 /** `cause` is set if the schema threw. */
 type RunResult = CheckResult | { readonly issues: readonly PayloadIssue[]; readonly cause: unknown };
 
-function run(checkers: readonly PayloadChecker[], version: number, data: unknown): RunResult | Promise<RunResult> {
+function run(
+  checkers: readonly PayloadChecker[],
+  version: number,
+  data: unknown,
+  isPiped?: boolean,
+): RunResult | Promise<RunResult> {
   const checker = checkers[version - 1];
   if (checker === undefined) return { issues: [{ path: '', message: `there is no version ${version}` }] };
   try {
-    const result = checker(data);
+    const result = checker(data, isPiped);
     return result instanceof Promise ? result.catch(schemaFailed) : result;
   } catch (error) {
     return schemaFailed(error);

@@ -1,6 +1,5 @@
-import { isDeepStrictEqual } from 'node:util';
-
 import { isPromise } from './codec.js';
+import { findChanges, getField, hasFields, isEqual, isKept } from './payload-changes.js';
 import type { PayloadClass } from './schemas.js';
 
 /** Whether a contract has converted this instance of `type`, and a second conversion would change one of its values. */
@@ -12,7 +11,8 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
     // Promises cannot be compared, and nothing would handle the rejections of those that a trial creates.
     if (containsPromise(value)) return false;
     // A conversion may change its input, so it gets another instance. A copy would lack private fields.
-    const again = conversion.convert(type as PayloadClass, alignFields(conversion.repeat(), value));
+    const other = alignFields(conversion.repeat(), value, !conversion.isNested);
+    const again = conversion.convert(type as PayloadClass, other);
     // `type` may be a base class, and that alone changes no value.
     Reflect.setPrototypeOf(again, Reflect.getPrototypeOf(value));
     return !isKept(value, again, value) && !isKept(value, again, conversion.repeat());
@@ -21,47 +21,79 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
   }
 }
 
-/** Converts a payload, and records its instance and the nested ones, which a handler may select with `@Payload('name')`. */
-export function convertPayload(convert: Conversion['convert'], type: PayloadClass, payload: object): object {
+/** The values that a contract has converted, and that differ in the `result` of a pipe. Never throws. */
+export function findChangedProperties(value: unknown, result: unknown): string[] {
+  const conversion = conversions.get(value as object);
+  let repeated: unknown;
+  try {
+    if (conversion === undefined || value === result || containsPromise(value)) return [];
+    return findChanges(value as object, result, conversion.input, () => (repeated ??= conversion.repeat()));
+  } catch {
+    return [];
+  }
+}
+
+/**
+ * Converts a payload. If a ValidationPipe may get it, this records a copy of the input for as long as the instance lives,
+ * and also for the nested instances, which a handler may select with `@Payload('name')`.
+ * @param isPiped - undefined if the result is not for a handler
+ */
+export function convertPayload(
+  convert: Conversion['convert'],
+  type: PayloadClass,
+  payload: object,
+  isPiped = isPipedClass(type),
+): object {
+  if (!isPiped) return convert(type, payload);
   const input = copyData(payload);
   const instance = convert(type, payload);
   const repeat = (): unknown => convert(type, copyData(input));
-  conversions.set(instance, { convert, repeat });
+  conversions.set(instance, { convert, input, repeat, isNested: false });
   for (const [name, part] of Object.entries(instance))
-    if (hasFields(part)) conversions.set(part, { convert, repeat: () => getField(repeat(), name) });
+    if (hasFields(part))
+      conversions.set(part, {
+        convert,
+        input: getField(input, name),
+        repeat: () => getField(repeat(), name),
+        isNested: true,
+      });
   return instance;
+}
+
+/** The classes that a ValidationPipe gets in handlers without a contract, whose deserializer may call `read()`. */
+export const pipedClasses = new WeakSet<object>();
+
+function isPipedClass(type: object | null): boolean {
+  return type !== null && (pipedClasses.has(type) || isPipedClass(Reflect.getPrototypeOf(type)));
 }
 
 interface Conversion {
   readonly convert: (type: PayloadClass, value: unknown) => object;
+  readonly input: unknown;
   /** Repeats the contract's conversion of the same input. */
   readonly repeat: () => unknown;
+  readonly isNested: boolean;
 }
 
 const conversions = new WeakMap<object, Conversion>();
 
 /**
- * A property that was absent may get a default. A value may also change if `repeated`, another result of the first
- * conversion, does not have it: such a value is generated, like a time or an id.
+ * Returns `target` with the fields of `source`, from which the contract has stripped those without a validator. A nested
+ * object that differs is replaced, not changed: a `@Transform` may have returned it from the app's own data.
  */
-function isKept(before: unknown, after: unknown, repeated: unknown): boolean {
-  if (before === undefined) return !Number.isNaN(after instanceof Date ? after.getTime() : after);
-  if (before === after || !hasFields(before) || !hasFields(after))
-    return isDeepStrictEqual(before, after) || !isDeepStrictEqual(before, repeated);
-  if (Reflect.getPrototypeOf(before) !== Reflect.getPrototypeOf(after)) return false;
-  if (Array.isArray(before) && before.length !== getField(after, 'length')) return false;
-  return Object.entries(before).every(([name, field]) =>
-    isKept(field, getField(after, name), getField(repeated, name)),
-  );
-}
-
-/** Gives `target` the fields of `source`, from which the contract has stripped those without a validator. */
-function alignFields(target: unknown, source: unknown): unknown {
+function alignFields(target: unknown, source: unknown, isWritable = false): unknown {
   if (target === source || !hasFields(target) || !hasFields(source)) return source;
-  for (const [name, field] of Object.entries(target))
-    if (Object.hasOwn(source, name)) Reflect.set(target, name, alignFields(field, getField(source, name)));
-    else Reflect.deleteProperty(target, name);
-  return target;
+  const entries = Object.entries(target);
+  const fields = entries
+    .filter(([name]) => Object.hasOwn(source, name))
+    .map(([name, field]) => [name, alignFields(field, getField(source, name))] as const);
+  if (fields.length === entries.length && fields.every(([name, field]) => isEqual(field, getField(target, name))))
+    return target;
+  // class-transformer also calls the constructor without arguments.
+  const aligned = isWritable ? target : new ((Reflect.getPrototypeOf(target)?.constructor ?? Object) as PayloadClass)();
+  for (const name of Object.keys(aligned)) if (!Object.hasOwn(source, name)) Reflect.deleteProperty(aligned, name);
+  for (const [name, field] of fields) Reflect.set(aligned, name, field);
+  return aligned;
 }
 
 function containsPromise(value: unknown): boolean {
@@ -72,13 +104,4 @@ function copyData(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(copyData);
   if (!hasFields(value) || Reflect.getPrototypeOf(value) !== Object.prototype) return value;
   return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, copyData(field)]));
-}
-
-function getField(value: unknown, name: string): unknown {
-  return hasFields(value) ? Reflect.get(value, name) : undefined;
-}
-
-/** An array, a plain object or an instance of the app's class, as opposed to a `Date`, a `Map` or a `Buffer`. */
-function hasFields(value: unknown): value is object {
-  return Array.isArray(value) || Object.prototype.toString.call(value) === '[object Object]';
 }

@@ -28,8 +28,8 @@ export class RequestRules {
    * Resolves with the output of the schema.
    * @throws InvalidRequestError, InvalidReplyError or the error of a validator, as rejections
    */
-  async check(part: RequestPart, data: unknown): Promise<unknown> {
-    const result = await this.checkers[part](data);
+  async check(part: RequestPart, data: unknown, isPiped?: boolean): Promise<unknown> {
+    const result = await this.checkers[part](data, isPiped);
     if (result.issues === undefined) return result.value;
     throw new (part === 'request' ? InvalidRequestError : InvalidReplyError)(this.subject, result.issues);
   }

@@ -152,7 +152,8 @@ export type CheckResult =
 
 /** Validates one payload. */
 export interface PayloadChecker {
-  (value: unknown): CheckResult | Promise<CheckResult>;
+  /** @param isPiped - for a handler's payload, whether a ValidationPipe may get the result */
+  (value: unknown, isPiped?: boolean): CheckResult | Promise<CheckResult>;
   /**
    * For data that the app has not asked to validate. Skips every validator that may be asynchronous: it could run I/O, and
    * zod leaves a rejection unhandled if two refinements fail.

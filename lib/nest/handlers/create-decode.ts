@@ -3,6 +3,7 @@ import type { DriverMessage } from '../../core/driver/driver.js';
 import { DecodedEvent, decodeJsonMessage, jsonCodec } from '../../core/payload/codec.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import { ValidationOrder } from '../../core/payload/validation-order.js';
+import { isPiped } from '../patches/direct-call.js';
 import type { SubscribableHandler } from './subscribable-handler.js';
 
 /**
@@ -11,7 +12,7 @@ import type { SubscribableHandler } from './subscribable-handler.js';
  * @param checkJson - called with each payload that is parsed without a deserializer, before it is validated
  */
 export function createDecode(
-  { contract, cron, options }: SubscribableHandler,
+  { callback, contract, cron, options }: SubscribableHandler,
   decoder: Decoder,
   checkJson?: (subject: string, payload: unknown) => void,
 ): (message: Pick<DriverMessage, 'subject' | 'sequence' | 'data' | 'text' | 'headerText'>) => unknown {
@@ -25,10 +26,11 @@ export function createDecode(
         }
       : ({ subject, data, headerText }) => decoder.decode(subject, data, headerText);
   if (contract === undefined) return decode;
+  const hasPipe = isPiped(callback);
   const order = new ValidationOrder();
   return (message) => {
     const { subject, sequence } = message;
-    const read = (value: unknown): unknown => contract.read({ subject, sequence }, value);
+    const read = (value: unknown): unknown => contract.read({ subject, sequence }, value, hasPipe);
     const decoded: unknown = decode(message);
     return decoded instanceof Promise
       ? decoded.then((value: unknown) => readWithin(value, read))

@@ -1,7 +1,16 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import { assertPattern, getDeclarations, getNestPatterns, takesTransactionKey } from '../metadata/handler-metadata.js';
+import { pipedClasses } from '../../core/payload/converted-payloads.js';
+import { contractKey } from '../event-contract.js';
+import {
+  assertPattern,
+  getDeclarations,
+  getNestPatterns,
+  requestRulesKey,
+  takesTransactionKey,
+} from '../metadata/handler-metadata.js';
 import type { DeclaredPattern } from '../metadata/handler-metadata.js';
+import { getPipedClasses } from '../patches/direct-call.js';
 import type { Controller } from '../patches/registration.js';
 
 /**
@@ -73,6 +82,8 @@ export class HandlerRegistry {
   private push({ callback, isEventHandler, extras }: AddHandlerCall, pattern: unknown, options: object): void {
     const declaredName = getDeclarations(extras)?.handlerName;
     const name = this.names.get(extras) ?? declaredName;
+    if (!(contractKey in options || requestRulesKey in options))
+      for (const type of getPipedClasses(callback) ?? []) pipedClasses.add(type);
     this.registered.push({
       pattern,
       callback,

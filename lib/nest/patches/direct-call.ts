@@ -1,5 +1,8 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
+import { transactionParameter } from '../stan-context.js';
+import { getPipedClass } from './pipe-errors.js';
+
 /**
  * Returns a function that calls a handler's method without Nest's promises. Only a handler with no guard, pipe,
  * interceptor, filter or custom parameter decorator has one; Nest calls all others.
@@ -12,6 +15,16 @@ export function getDirectCall(handler: MessageHandler): HandlerCall | undefined 
 /** The declared type of each `@Payload()` parameter of a handler, with the pipes that apply to it. */
 export function getPayloadParameters(handler: MessageHandler): readonly PayloadParameter[] {
   return (handler as RecordedHandler)[recordKey]?.payloads ?? [];
+}
+
+/** The classes to which a ValidationPipe converts a handler's arguments. Undefined if unknown, as with request scope. */
+export function getPipedClasses(handler: MessageHandler): readonly object[] | undefined {
+  return handler.next === undefined ? (handler as RecordedHandler)[recordKey]?.pipedClasses : undefined;
+}
+
+/** Whether a ValidationPipe may convert a handler's payload. */
+export function isPiped(handler: MessageHandler): boolean {
+  return getPipedClasses(handler)?.length !== 0;
 }
 
 /** Whether a handler's method is known to get nothing but the payload, so that it cannot reach its context. */
@@ -57,6 +70,7 @@ export class CallRecorder {
         this.latest = {
           directCall: isWrapped ? undefined : createDirectCall(parts, call),
           payloads: listPayloads(parts),
+          pipedClasses: listPipedClasses(parts),
           takesOnlyPayload: parts.params?.every(({ type }) => type === payloadType) === true,
         };
         return call;
@@ -97,6 +111,12 @@ function listPayloads({ params = [], pipes = [] }: CallParts): PayloadParameter[
     .map(({ metatype, pipes: own }) => ({ metatype, pipes: [...pipes, ...own] }));
 }
 
+function listPipedClasses({ params, pipes = [] }: CallParts): object[] | undefined {
+  return params
+    ?.filter(({ type, data }) => type === payloadType || (typeof type === 'string' && data !== transactionParameter))
+    .flatMap(({ metatype, pipes: own }) => [...pipes, ...own].flatMap((pipe) => getPipedClass(pipe, metatype) ?? []));
+}
+
 export function isThenable(value: unknown): boolean {
   const canHaveThen = (typeof value === 'object' && value !== null) || typeof value === 'function';
   return canHaveThen && typeof (value as { then?: unknown }).then === 'function';
@@ -121,6 +141,7 @@ interface RecordedHandler {
 interface CallRecord {
   readonly directCall: HandlerCall | undefined;
   readonly payloads: readonly PayloadParameter[];
+  readonly pipedClasses: readonly object[] | undefined;
   readonly takesOnlyPayload: boolean;
 }
 

@@ -1,9 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
+import { describeValue, listed } from '../../core/errors/describe.js';
 import { isStackOverflow } from '../../core/errors/validator-errors.js';
 import { isPromise } from '../../core/payload/codec.js';
-import { changesIfConvertedAgain } from '../../core/payload/converted-payloads.js';
+import { changesIfConvertedAgain, findChangedProperties } from '../../core/payload/converted-payloads.js';
 import { setImmediate } from '../../core/util/clock.js';
+import { WarningFilter } from '../../core/util/warning-filter.js';
 import { isStanContext, transactionParameter } from '../stan-context.js';
 import { patchMethod } from './patch-method.js';
 import { isRequestContext } from './request-exceptions.js';
@@ -15,7 +17,14 @@ import { isRequestContext } from './request-exceptions.js';
  * convert a contract's result if that would change a value.
  * @param consumer - the PipesConsumer of a microservice that runs on this transport
  */
-export function patchPipes(consumer: object | undefined): boolean {
+export function patchPipes(consumer: object | undefined, warn: (text: string) => void): boolean {
+  const warnOfChange = createChangeWarning(warn);
+  const recordingPipes = new WeakMap<Pipe, Pipe>();
+  const getRecordingPipe = (pipe: Pipe): Pipe => {
+    const recording = recordingPipes.get(pipe) ?? createRecordingPipe(pipe, warnOfChange);
+    recordingPipes.set(pipe, recording);
+    return recording;
+  };
   return patchMethod<(this: unknown, value: unknown, metadata: unknown, pipes: Pipe[], ...rest: unknown[]) => unknown>(
     consumer,
     'apply',
@@ -35,16 +44,23 @@ export function getThrowingPipe(error: unknown): PipeKind | undefined {
   return isObject(error) ? thrownBy.get(error) : undefined;
 }
 
+/** The class to which `pipe` converts a parameter of this type, if it is a ValidationPipe. */
+export function getPipedClass(pipe: object, metatype: unknown): object | undefined {
+  const type = (pipe as Pipe).expectedType ?? metatype;
+  return isValidationPipe(pipe) && typeof type === 'function' && type !== Object ? type : undefined;
+}
+
 type PipeKind = 'validation' | 'other';
 
 interface Pipe {
   /** The option of a ValidationPipe, which replaces the parameter's class. */
   readonly expectedType?: unknown;
+  /** Its option `transform`. */
+  readonly isTransformEnabled?: boolean;
   transform(...args: unknown[]): unknown;
 }
 
 const thrownBy = new WeakMap<object, PipeKind>();
-const recordingPipes = new WeakMap<Pipe, Pipe>();
 
 /** The results of `exceptionFactory` in this turn of the event loop. Not a WeakSet, since they may be strings. */
 const validationResults = new Set<unknown>();
@@ -61,17 +77,17 @@ function isInjected(value: unknown, metadata: unknown): boolean {
 }
 
 /** Not `instanceof`: the app may run on another copy of Nest. */
-function isValidationPipe(pipe: Pipe): boolean {
+function isValidationPipe(pipe: object): boolean {
   return 'toValidate' in pipe && 'exceptionFactory' in pipe;
 }
 
-function getRecordingPipe(pipe: Pipe): Pipe {
-  const known = recordingPipes.get(pipe);
-  if (known !== undefined) return known;
+function createRecordingPipe(pipe: Pipe, warnOfChange: ChangeWarning): Pipe {
   const isValidation = isValidationPipe(pipe);
   if (isValidation && Object.isExtensible(pipe)) recordValidationResults(pipe);
   const isOverridden = isValidation && overridesTransform(pipe);
-  const recording: Pipe = {
+  // A subclass may change a value on purpose.
+  const isChecked = isValidation && !isOverridden && pipe.isTransformEnabled === true;
+  return {
     async transform(...args) {
       const [value, metadata] = args as [unknown, { readonly metatype?: unknown }];
       if (isValidation && changesIfConvertedAgain(value, pipe.expectedType ?? metadata.metatype)) {
@@ -81,9 +97,11 @@ function getRecordingPipe(pipe: Pipe): Pipe {
       }
       const call = { isInvalid: false };
       try {
-        return await (isOverridden
+        const result = await (isOverridden
           ? overriddenCalls.run(call, () => pipe.transform(...args))
           : pipe.transform(...args));
+        if (isChecked) warnOfChange(pipe, value, result);
+        return result;
       } catch (thrown) {
         const isInvalid = isValidation && (call.isInvalid || validationResults.has(thrown) || isStackOverflow(thrown));
         // A string cannot be a key of the map.
@@ -93,8 +111,27 @@ function getRecordingPipe(pipe: Pipe): Pipe {
       }
     },
   };
-  recordingPipes.set(pipe, recording);
-  return recording;
+}
+
+type ChangeWarning = (pipe: Pipe, value: unknown, result: unknown) => void;
+
+/** Reports what the trial conversion cannot predict. It changes no result, since the app may rely on it. */
+function createChangeWarning(warn: (text: string) => void): ChangeWarning {
+  const warnings = new WarningFilter();
+  return ({ expectedType }, value, result) => {
+    const properties = findChangedProperties(value, result);
+    if (properties.length === 0) return;
+    const type = Reflect.getPrototypeOf(value as object)?.constructor ?? Object;
+    if (!warnings.allows(type)) return;
+    const remedy =
+      expectedType === undefined
+        ? `declare the parameter as Readonly<${type === Object ? '…' : type.name}>, which the pipe does not convert`
+        : "remove the pipe's expectedType";
+    warn(
+      `a ValidationPipe has converted a contract's ${type.name} again, and changed ` +
+        `${listed(properties.map(describeValue))}; unless that is intended, ${remedy}`,
+    );
+  };
 }
 
 /** The pipe calls `exceptionFactory` exactly when it has found the value invalid. */

@@ -53,6 +53,7 @@ export interface ServerHooks {
   onController(controller: Controller | undefined): void;
   /** The app called `useGlobalPipes()` or a similar method after its handlers were registered. */
   onLateGlobal(method: string): void;
+  warn(text: string): void;
 }
 
 /** The app that a server is attached to. */
@@ -94,7 +95,7 @@ function registerWithHooks(nest: Microservice, hooks: ServerHooks, register: () 
     controllers: registerPatternHandlers !== undefined,
     exceptionFilters: patchExceptionFilters(listeners?.exceptionFiltersContext),
     methodTracking: patchInterceptors(contextCreator),
-    pipeErrors: patchPipes(contextCreator?.pipesConsumer),
+    pipeErrors: patchPipes(contextCreator?.pipesConsumer, (text) => hooks.warn(text)),
   };
   patchLateGlobals(nest, (method) => hooks.onLateGlobal(method));
   const modules: NestModules = nest.container?.getModules?.() ?? new Map();

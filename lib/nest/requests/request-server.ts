@@ -124,10 +124,12 @@ export class RequestServer implements ReplyChannel {
     // Leaves the async context of the socket, which all requests would share.
     await Promise.resolve();
     const { handler, context } = replies;
-    const { callback, rules } = handler;
+    const { callback, rules, isPiped } = handler;
     const call = (payload: unknown): unknown => callback(payload, context);
     const run = (): Promise<void> =>
-      replies.send(() => (rules === undefined ? call(data) : callWithContract(rules, this.encoder, data, call)));
+      replies.send(() =>
+        rules === undefined ? call(data) : callWithContract(rules, this.encoder, data, call, isPiped),
+      );
     const hooks = this.setup.hooks();
     const runWithHooks = hooks === undefined ? run : (): Promise<void> => runBetweenHooks(hooks, context, run);
     // `onEnded()` reports a failure. Only telemetry needs the rejection.

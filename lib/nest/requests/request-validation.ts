@@ -19,9 +19,12 @@ export async function callWithContract(
   encoder: PacketEncoder,
   data: unknown,
   callHandler: (data: unknown) => unknown,
+  isPiped: boolean,
 ): Promise<unknown> {
   const check = (part: RequestPart, value: unknown): Promise<unknown> =>
-    rules.check(part, value).catch((cause: unknown) => Promise.reject(new ValidationFailure(cause)));
+    rules
+      .check(part, value, isPiped && part === 'request')
+      .catch((cause: unknown) => Promise.reject(new ValidationFailure(cause)));
   // As with events, the sender's value is sent, and the receiver's schema transforms it.
   const checkReply = async (reply: unknown): Promise<unknown> => {
     const value: unknown = reply instanceof NatsRecord ? reply.data : reply;

@@ -18,6 +18,7 @@ export class ServerRegistration {
     onLateGlobal: (method) => {
       if (this.hasHandlers) this.diagnostics.onLateGlobal(method);
     },
+    warn: (text) => this.events.log.warn(text),
   };
   private readonly registry = new HandlerRegistry();
   private isLocked = false;
@@ -25,7 +26,7 @@ export class ServerRegistration {
 
   constructor(
     readonly options: ResolvedServerOptions,
-    events: ServerEvents,
+    private readonly events: ServerEvents,
     readonly getTransportId: () => symbol,
   ) {
     this.diagnostics = new Diagnostics(options, (text) => events.log.warn(text));

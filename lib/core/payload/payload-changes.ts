@@ -1,0 +1,77 @@
+import { isDeepStrictEqual, types } from 'node:util';
+
+/**
+ * Whether a second conversion has kept a value. A property that was absent may get a default. A value may also change if
+ * `repeated`, another result of the first conversion, does not have it: such a value is generated, like a time or an id.
+ */
+export function isKept(before: unknown, after: unknown, repeated: unknown): boolean {
+  if (before === undefined) return !Number.isNaN(after instanceof Date ? after.getTime() : after);
+  if (before === after || !hasFields(before) || !hasFields(after))
+    return isEqual(before, after) || !isDeepStrictEqual(before, repeated);
+  if (Reflect.getPrototypeOf(before) !== Reflect.getPrototypeOf(after)) return false;
+  if (Array.isArray(before) && before.length !== getField(after, 'length')) return false;
+  if (differsPrivately(before, after) && isDeepStrictEqual(toJson(before), toJson(repeated))) return false;
+  return Object.entries(before).every(([name, field]) =>
+    isKept(field, getField(after, name), getField(repeated, name)),
+  );
+}
+
+/**
+ * The paths of the values that the contract has converted and a pipe has changed, and of the ids that it has made up.
+ * @param sent - the input of the contract
+ * @param repeat - returns another result of the contract's conversion
+ */
+export function findChanges(before: object, after: unknown, sent: unknown, repeat: () => unknown): string[] {
+  if (!hasFields(after)) return [];
+  return Object.entries(before).flatMap(([name, field]: [string, unknown]) => {
+    const [changed, given] = [getField(after, name), getField(sent, name)];
+    // The parameter's class may lack the property.
+    if (field === changed || !Object.hasOwn(after, name)) return [];
+    // An absent property may get a default, but `new ObjectId(undefined)` is a random id.
+    if (field === undefined) return typeof toJson(changed) === 'string' ? name : [];
+    const repeatField = (): unknown => getField(repeat(), name);
+    if (hasSameShape(field, changed) && (given === undefined || hasFields(given)))
+      return findChanges(field, changed, given, repeatField).map((path) => `${name}.${path}`);
+    if (isKept(field, changed, field)) return [];
+    // A value that was not sent under this name is renamed, or else generated.
+    return (given === undefined ? isKept(field, repeatField(), field) : !isEqual(field, given)) ? name : [];
+  });
+}
+
+function hasSameShape(one: unknown, other: unknown): one is object {
+  if (!hasFields(one) || !hasFields(other) || differsPrivately(one, other)) return false;
+  // Without its discriminator, a subtype is converted to its base class.
+  if (Object.prototype.isPrototypeOf.call(Reflect.getPrototypeOf(other), Reflect.getPrototypeOf(one) as object))
+    return false;
+  return !Array.isArray(one) || one.length === getField(other, 'length');
+}
+
+/** Whether two objects have equal fields, but `toJSON()` shows a difference, as for two ObjectIds of bson 5. */
+function differsPrivately(one: object, other: object): boolean {
+  if (!('toJSON' in one) || !isDeepStrictEqual(Object.entries(one), Object.entries(other))) return false;
+  return !isDeepStrictEqual(toJson(one), toJson(other));
+}
+
+function toJson(value: unknown): unknown {
+  try {
+    return hasFields(value) ? (value as { toJSON?: () => unknown }).toJSON?.() : undefined;
+  } catch {
+    // A secret may refuse to be serialized.
+    return undefined;
+  }
+}
+
+/** On Node 20, two invalid dates are not deeply equal. */
+export function isEqual(one: unknown, other: unknown): boolean {
+  if (types.isDate(one) && types.isDate(other)) return Object.is(one.getTime(), other.getTime());
+  return isDeepStrictEqual(one, other);
+}
+
+export function getField(value: unknown, name: string): unknown {
+  return hasFields(value) ? Reflect.get(value, name) : undefined;
+}
+
+/** An array, a plain object or an instance of the app's class, as opposed to a `Date`, a `Map` or a `Buffer`. */
+export function hasFields(value: unknown): value is object {
+  return Array.isArray(value) || Object.prototype.toString.call(value) === '[object Object]';
+}
