@@ -355,6 +355,13 @@ describePages('docs/guide', {
       await harness.handled('order:created');
       expect(log.mock.calls).toEqual([[30]]);
     });
+
+    it('declares no class for a Readonly parameter, and keeps a field with @Allow()', async () => {
+      const { billing, PaymentsListener } = await importCode(blocks()[1]);
+      expect(Reflect.getMetadata('design:paramtypes', PaymentsListener.prototype, 'received')).toEqual([Object]);
+      const payment = await billing.read('payment:received', { amount: 19.99, note: 'gift', other: 1 });
+      expect(payment).toEqual({ amount: 1999, note: 'gift' });
+    });
   },
 
   'testing.md': async ({ blocks }) => {
