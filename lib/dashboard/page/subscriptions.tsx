@@ -56,7 +56,17 @@ export function Subscriptions({ overview, throughput, filters }: SubscriptionsPr
   const filter = filters['q'] ?? '';
   const [isExpanded, setExpanded] = useState(false);
   const table = useRef<HTMLDivElement>(null);
-  const rows = useStableOrder(table, toRows(overview), ({ key }) => key).filter((row) =>
+  const rates = new Map(throughput?.subscriptions.map((found) => [`${found.service} ${found.subject}`, found]));
+  const ranked = toRows(overview).map((row) => ({
+    ...row,
+    rank: Object.keys(states).indexOf(row.state),
+    backlog: row.state === 'ok' ? 0 : row.behind + row.unacked,
+    failed: rates.get(`${row.service} ${row.subject}`)?.failedPerSecond ?? 0,
+    open: findDeadLetters(row, overview).open,
+  }));
+  // The API orders by state and backlog only. In an `ok` row, events in flight must not outweigh failures.
+  ranked.sort((a, b) => a.rank - b.rank || b.backlog - a.backlog || b.failed - a.failed || b.open - a.open);
+  const rows = useStableOrder(table, ranked, ({ key }) => key).filter((row) =>
     `${formatGroup(row)} ${row.subject}`.toLowerCase().includes(filter.trim().toLowerCase()),
   );
   const hasDeadLetters = ({ service }: SubscriptionRow): boolean =>
@@ -224,7 +234,7 @@ export function describeTiming({
   ];
 }
 
-export function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+function findDeadLetters(row: SubscriptionRow, overview: Overview) {
   const queues = overview.deadLetters.filter(
     ({ service, byService }) => service === (row.owner ?? row.service) || Object.hasOwn(byService, row.service),
   );
@@ -234,8 +244,11 @@ export function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overv
       0,
     ),
   );
-  const open = counts.reduce((sum, count) => sum + count, 0);
-  const queue = queues[counts.findIndex((count) => count > 0)];
+  return { queues, queue: queues[counts.findIndex(Boolean)], open: counts.reduce((sum, count) => sum + count, 0) };
+}
+
+export function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overview: Overview }): VNode {
+  const { queues, queue, open } = findDeadLetters(row, overview);
   const isIncomplete =
     queues.some(({ partial }) => partial) || (queues.length === 0 && overview.unavailable.some(mayHoldDeadLetters));
   if (queue === undefined) return <span class="dim">{isIncomplete ? 'unknown' : 0}</span>;

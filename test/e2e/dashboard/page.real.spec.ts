@@ -369,6 +369,40 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       return page;
     }
 
+    it('lists subscriptions with the same state and backlog by their failures, then by their dead letters', async () => {
+      const ok = (service: string, unacked = 0) => ({ ...subscription(service, 0), state: 'ok', unacked });
+      const subscriptions = [
+        { ...subscription('paused', 0), state: 'paused' },
+        subscription('far-behind', 9),
+        subscription('behind', 5),
+        subscription('behind-with-failures', 5),
+        ok('busy', 2),
+        ok('idle'),
+        ok('with-dead-letter'),
+        ok('with-failures'),
+      ];
+      const byService = { 'with-dead-letter': { open: 1, bySubject: { a: 1 } } };
+      const deadLetters = [{ queue: 'all', service: '', open: 1, bySubject: { a: 1 }, byService, partial: false }];
+      const rates = { handledPerSecond: 1, failedPerSecond: 0.5 };
+      const failing = ['behind-with-failures', 'with-failures'].map((service) => ({ service, subject: 'a', ...rates }));
+      const page = await openScripted('', {
+        overview: () => ({ ...overview(subscriptions), deadLetters }),
+        throughput: () => ({ ...rates, subscriptions: failing, startedAt: at, history: [] }),
+      });
+      const table = page.getByRole('table');
+      await shows(table, /with-failures a Up to date 1(\.0)? 0\.5/);
+      expect(await table.getByRole('rowheader').allInnerTexts()).toEqual([
+        'paused',
+        'far-behind',
+        'behind-with-failures',
+        'behind',
+        'with-failures',
+        'with-dead-letter',
+        'busy',
+        'idle',
+      ]);
+    });
+
     it('keeps the order of rows under the pointer, and their values while refreshing is stopped', async () => {
       let rows = [subscription('first', 9), subscription('second', 5)];
       const page = await openScripted('', { overview: () => overview(rows) });
