@@ -28,8 +28,8 @@ export class VersionOptions {
   @Expect(streamExpected, isKey)
   declare readonly stream: string;
   /**
-   * Returns the entity's id from the decoded payload, before pipes. Anything but 1 to 200 characters or an integer is a
-   * permanent failure (`UnusableKeyError`).
+   * Returns the entity's id from the decoded payload or the contract's result, before pipes. Anything but 1 to 200
+   * characters or an integer is a permanent failure (`UnusableKeyError`).
    */
   @ExpectGiven('a function (data) => string | number')
   @Expect('a function (data) => string | number', isFunction)

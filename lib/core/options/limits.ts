@@ -27,8 +27,8 @@ export class RateLimitOptions {
  */
 export class PerKeyOptions {
   /**
-   * Returns an event's limit key from the decoded payload: 1 to 200 characters or an integer. With `null` or `undefined`,
-   * the event is not limited.
+   * Returns an event's limit key from the decoded payload or the contract's result: 1 to 200 characters or an integer.
+   * With `null` or `undefined`, the event is not limited.
    */
   @ExpectGiven(keyExpected)
   @Expect(keyExpected, (value) => typeof value === 'function')
