@@ -1,5 +1,3 @@
-import { setMaxListeners } from 'node:events';
-
 import type { DriverEvent, DriverEventListener, StanStatus } from '../../core/driver/driver.js';
 import { DriverEvents } from '../../core/driver/driver.js';
 import type { StanError } from '../../core/errors/base.js';
@@ -8,6 +6,7 @@ import { StanClosedError } from '../../core/errors/connection.js';
 import type { ResolvedReconnectOptions } from '../../core/options/connection.js';
 import { ProblemRegistry, toProblem } from '../../core/reports/problems.js';
 import type { ProblemScope } from '../../core/reports/problems.js';
+import { allowManyListeners } from '../../core/util/abort-listeners.js';
 import { Backoff } from '../../core/util/backoff.js';
 import { pauseFor, systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
@@ -74,7 +73,7 @@ export class Reconnector {
     this.clock = clock;
     this.problems = new ProblemRegistry(clock);
     // Hundreds of subscriptions may back off at once, each with a listener on this signal.
-    setMaxListeners(0, this.stopping.signal);
+    allowManyListeners(this.stopping.signal);
   }
 
   /** Aborted once the driver is closed or has given up. */

@@ -1,7 +1,7 @@
-import { setMaxListeners } from 'node:events';
 import pLimit from 'p-limit';
 import type { Driver } from '../../core/driver/driver.js';
 import { DuplicateClientIdError } from '../../core/errors/connection.js';
+import { allowManyListeners } from '../../core/util/abort-listeners.js';
 import { isDoneWithin, pauseFor, systemClock } from '../../core/util/clock.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import type { Channelz, Storez } from '../../stan-monitoring/index.js';
@@ -82,7 +82,7 @@ class Copier {
     this.writer = new StreamWriter(endpoints.jetstream.connection, endpoints.jetstream.inboxPrefix);
     this.clock = new StanClock(endpoints.stan.monitoring);
     // Every channel adds a listener, which is not a leak.
-    setMaxListeners(0, this.stopped.signal);
+    allowManyListeners(this.stopped.signal);
     serveProblems(driver, endpoints.stan.clusterId, () =>
       this.progress().problems.map(({ channel, error }) => ({ channel, problem: describeWithAdvice(error) })),
     );

@@ -1,5 +1,3 @@
-import { setMaxListeners } from 'node:events';
-
 import { BatchInbox } from '../../core/batches/batch-inbox.js';
 import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterPublisher } from '../../core/dead-letters/dead-letter-publisher.js';
@@ -26,6 +24,7 @@ import { createDecoder, DecodedEvent } from '../../core/payload/codec.js';
 import type { Decoder } from '../../core/payload/codec.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
+import { allowManyListeners } from '../../core/util/abort-listeners.js';
 import { systemClock } from '../../core/util/clock.js';
 import { watchSocketReads } from '../../core/util/socket-reads.js';
 import { createInterceptorWarning, createLateReturnWarning } from '../handlers/abort-warnings.js';
@@ -74,7 +73,7 @@ export class HandlerFactory {
   ) {
     const { options, events } = context;
     // Each queue group with claims adds a listener.
-    setMaxListeners(0, this.closed.signal);
+    allowManyListeners(this.closed.signal);
     this.deadLetterRequests = new DeadLetterRequests(() => {
       for (const { pipeline } of this.handlers.values()) pipeline.abortRequestedRuns();
     }, options);

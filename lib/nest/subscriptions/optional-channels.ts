@@ -1,11 +1,10 @@
-import { setMaxListeners } from 'node:events';
-
 import type { Driver } from '../../core/driver/driver.js';
 import { SubscribeFailedError } from '../../core/errors/connection.js';
 import { isError } from '../../core/errors/describe.js';
 import { PublishRefusedError } from '../../core/errors/publish.js';
 import { describeProblem, toProblem } from '../../core/reports/problems.js';
 import type { ProblemRegistry, ProblemScope } from '../../core/reports/problems.js';
+import { allowManyListeners } from '../../core/util/abort-listeners.js';
 import { systemClock } from '../../core/util/clock.js';
 import { PeriodicTask } from '../../core/util/periodic-task.js';
 
@@ -23,7 +22,7 @@ export class OptionalChannels {
     private readonly warn: (text: string) => void,
   ) {
     // There is a channel, and so a listener, for each service and dead-letter subject.
-    setMaxListeners(0, this.closed.signal);
+    allowManyListeners(this.closed.signal);
   }
 
   /** Creates the channels of the handlers first, so that optional channels do not use up the server's limit. */

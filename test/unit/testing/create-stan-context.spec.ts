@@ -1,3 +1,4 @@
+import { getMaxListeners } from 'node:events';
 import { StanContext } from 'nestjs-stan';
 import { createStanContext } from 'nestjs-stan/testing';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -24,6 +25,10 @@ describe('createStanContext', () => {
     const { signal } = createStanContext();
     for (let call = 0; call < 30; call += 1) signal.addEventListener('abort', () => undefined);
     expect(emitWarning).not.toHaveBeenCalled();
+  });
+
+  it("has a signal whose limit of listeners can be read, as undici's fetch does", () => {
+    expect(getMaxListeners(createStanContext().signal)).toBe(Infinity);
   });
 
   it('returns each option from its getter', () => {
