@@ -1,12 +1,14 @@
 import { replaySubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
+import { pauseFor, systemClock } from '../../core/util/clock.js';
 import type { DeadLetterActionRequest, DeadLetterActionResult, DeadLetterStep } from '../api/dead-letters.js';
 import { getConnectionId } from '../shared/channel-version.js';
 import type { AdminContext } from '../shared/context.js';
 import type { Deadline } from '../shared/deadline.js';
 import { logGroups } from '../shared/log-groups.js';
 import type { BrokerConnection } from '../shared/session.js';
+import type { Lease } from '../shared/subject-lock.js';
 import type { DeadLetterIndex, IndexEntry } from './dead-letter-index.js';
 import { takeSteps } from './settle-entries.js';
 import type { Step } from './settle-entries.js';
@@ -46,7 +48,7 @@ export class Settlement {
         this.record(batch);
         request.onProgress?.(this.taken.length, this.selected.length - this.skipped.size);
       },
-      omitSettled: (batch) => this.omitSettled(batch),
+      omitSettled: (batch) => this.omitSettled(batch, deadline),
       finishBeforeClose: (change) => this.context.session.finishBeforeClose(change),
       publish: (...message) => lock.connection.publish(...message),
       fits: ({ subject, data, headerText = '' }) =>
@@ -63,7 +65,7 @@ export class Settlement {
     const { lock, index } = this.setup;
     this.logTaken();
     const stored = this.omitSkipped(this.selected).filter(({ sequence }) => index.get(sequence) !== undefined);
-    const warnings = [...lock.warnings];
+    const warnings = [...new Set(lock.warnings)];
     if (skipped.size > 0)
       warnings.push(`another command took over the lock and finished ${skipped.size} of the dead letters`);
     if (index.isFull)
@@ -77,17 +79,32 @@ export class Settlement {
       this.taken.push({ queue, sequence, action, to: send?.subject, bytes: send?.data.length ?? 0 });
   }
 
-  /** STAN gives the lock's client id to a waiting command if its holder is silent for 0.5 s. */
-  private async omitSettled(batch: readonly Step[]): Promise<Step[]> {
-    const { lock, index, refreshIndex } = this.setup;
-    while (!this.context.session.isJetStream && this.connectionId !== getConnectionId(lock.connection.driver)) {
-      this.connectionId = getConnectionId(lock.connection.driver);
-      index.invalidate();
-      await refreshIndex();
-      for (const { sequence, done } of this.openAtStart) if (done !== undefined) this.skipped.add(sequence);
-      for (const { sequence } of this.taken) this.skipped.delete(sequence);
+  /** A silent command loses its lock: on JetStream when its lease ends, and on STAN after 0.5 s if another one waits. */
+  private async omitSettled(batch: readonly Step[], deadline: Deadline): Promise<Step[]> {
+    const { session } = this.context;
+    const { lease, connection } = this.setup.lock;
+    while (lease?.mayBeLost === true) {
+      const wasWaiting = lease.hasRival;
+      await session.finishBeforeClose(() =>
+        lease.retake().then(() => (lease.hasRival ? undefined : this.findSettled())),
+      );
+      if (lease.hasRival && !wasWaiting) session.log('another command is running; waiting for it to finish');
+      if (lease.hasRival) await pauseFor(systemClock, retakeEveryMs);
+      if (this.setup.request.signal?.aborted === true || (lease.hasRival && deadline.isOver)) return [];
+      if (!lease.hasRival) break;
+    }
+    while (!session.isJetStream && this.connectionId !== getConnectionId(connection.driver)) {
+      this.connectionId = getConnectionId(connection.driver);
+      await this.findSettled();
     }
     return this.omitSkipped(batch);
+  }
+
+  private async findSettled(): Promise<void> {
+    this.setup.index.invalidate();
+    await this.setup.refreshIndex();
+    for (const { sequence, done } of this.openAtStart) if (done !== undefined) this.skipped.add(sequence);
+    for (const { sequence } of this.taken) this.skipped.delete(sequence);
   }
 
   private omitSkipped<Item extends Step | IndexEntry>(items: readonly Item[]): Item[] {
@@ -106,6 +123,8 @@ export class Settlement {
   }
 }
 
+const retakeEveryMs = 500;
+
 interface SettlementSetup {
   readonly request: DeadLetterActionRequest;
   readonly lock: QueueLock;
@@ -117,6 +136,7 @@ interface SettlementSetup {
 export interface QueueLock {
   readonly owner: string;
   readonly connection: BrokerConnection;
+  readonly lease: Lease | undefined;
   /** The connection's id when the lock was acquired. */
   readonly connectionId: number | undefined;
   readonly waitedMs: number;

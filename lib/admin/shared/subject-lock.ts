@@ -13,6 +13,8 @@ import type { BrokerConnection } from './session.js';
 
 const leaseMs = 10_000;
 const renewEveryMs = 2_000;
+/** Replies to renewals are up to 4 s apart. After a longer silence, the lock may have expired. */
+const maxSilenceMs = 6_000;
 /** The lease, plus the last pull request (2 s), up to two ack waits (2 s) and the server's jitter (1 s). */
 const expiryNote = '; if that command was killed, its lock ends within 15 s';
 
@@ -32,7 +34,7 @@ function lockingClientId({ purpose, subject }: LockRequest): string {
 export async function whileLocked<T>(
   context: AdminContext,
   request: LockRequest,
-  work: (connection: BrokerConnection) => Promise<T>,
+  work: (connection: BrokerConnection, lease?: Lease) => Promise<T>,
 ): Promise<T> {
   const { session, hasOwnClientId, lockMutexes } = context;
   const { subject, owner } = request;
@@ -59,8 +61,9 @@ export async function whileLocked<T>(
     inactive_threshold: leaseMs * nsPerMs,
     metadata: { [consumerMetadata.lock]: owner, [consumerMetadata.lockId]: randomUUID() },
   };
+  const create = (): Promise<unknown> => api.putConsumer(stream, config, 'create');
   try {
-    await api.putConsumer(stream, config, 'create');
+    await create();
   } catch (error) {
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
@@ -72,12 +75,54 @@ export async function whileLocked<T>(
     throw toLockedError(request, holder?.config.metadata?.[consumerMetadata.lock], error, expiryNote);
   }
   const native = connection.driver.native() as NatsConnection;
-  const renewing = setInterval(() => renew(native, api.nextSubject(stream, name)), renewEveryMs);
+  const lease = new Lease(request, create, () => renew(native, api.nextSubject(stream, name)));
+  const renewing = setInterval(() => void lease.renew(), renewEveryMs);
   try {
-    return await work(connection);
+    return await work(connection, lease);
   } finally {
     clearInterval(renewing);
-    await api.deleteConsumer(stream, name).catch(() => undefined);
+    const release = async (): Promise<void> => {
+      if (lease.mayBeLost) await lease.retake();
+      if (!lease.mayBeLost) await api.deleteConsumer(stream, name);
+    };
+    await (lease.mayBeLost ? session.finishBeforeClose(release) : release()).catch(() => undefined);
+  }
+}
+
+/** The lock on JetStream, which expires while its command is suspended or disconnected. */
+export class Lease {
+  /** Whether the last `retake()` found the lock of another command. */
+  hasRival = false;
+  /** By the wall clock, since the monotonic clock stops while a laptop sleeps. */
+  private confirmedAtMs = Date.now();
+
+  constructor(
+    private readonly request: LockRequest,
+    private readonly create: () => Promise<unknown>,
+    private readonly pull: () => Promise<boolean>,
+  ) {}
+
+  /** Stays true until `retake()` succeeds, because the lock of a rival would reply to renewals too. */
+  get mayBeLost(): boolean {
+    return Date.now() - this.confirmedAtMs > maxSilenceMs;
+  }
+
+  /** Also succeeds if the lock has not expired, since the server accepts the same configuration twice. */
+  async retake(): Promise<void> {
+    try {
+      await this.create();
+      this.hasRival = false;
+      this.confirmedAtMs = Date.now();
+      void this.renew();
+    } catch (error) {
+      this.hasRival = isAlreadyExists(error);
+      if (!this.hasRival) warnOfMissingLock(this.request, error);
+    }
+  }
+
+  /** Spares the lock of a rival, which has to expire if that command is killed. */
+  async renew(): Promise<void> {
+    if (!this.hasRival && (await this.pull()) && !this.mayBeLost) this.confirmedAtMs = Date.now();
   }
 }
 
@@ -137,8 +182,8 @@ function toLockedError(
   );
 }
 
-/** A pull request resets the consumer's inactivity timer. */
-function renew(connection: NatsConnection, subject: string): void {
+/** A pull request resets the consumer's inactivity timer. Resolves with whether the server has replied. */
+function renew(connection: NatsConnection, subject: string): Promise<boolean> {
   const request = JSON.stringify({ batch: 1, expires: renewEveryMs * nsPerMs });
-  connection.request(subject, request, { timeout: renewEveryMs * 2 }).catch(() => undefined);
+  return connection.request(subject, request, { timeout: renewEveryMs * 2 }).then(Boolean, () => false);
 }
