@@ -450,6 +450,9 @@ contract('StanBatch', (t) => {
       onServer: (server) => server.on('handlerError', ({ error }) => errors.push(error)),
     });
     await eventually(() => errors.length > 0);
-    expect(errors[0]).toMatchObject({ code: 'STAN_HANDLER_CONFLICT' });
+    expect(errors[0]).toMatchObject({
+      code: 'STAN_HANDLER_CONFLICT',
+      message: expect.stringContaining('inbox.consumer'),
+    });
   });
 });

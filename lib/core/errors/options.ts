@@ -88,6 +88,8 @@ export interface HandlerConflictDetails {
   readonly subject: string;
   readonly queueGroup: string | undefined;
   readonly durableName: string | undefined;
+  /** Set if they share their records in the event store, which another durable name does not separate. @internal */
+  readonly option?: 'inbox' | 'version';
 }
 
 /**
@@ -104,9 +106,10 @@ export class HandlerConflictError extends StanError {
   readonly durableName: string | undefined;
 
   constructor(details: HandlerConflictDetails, options?: ErrorOptions) {
-    const { firstHandler, secondHandler, subject, queueGroup, durableName } = details;
+    const { firstHandler, secondHandler, subject, queueGroup, durableName, option } = details;
     const subscription = `"${subject}" with queue group ${named(queueGroup)} and durable name ${named(durableName)}`;
-    const advice = 'give one of them a queueGroup or durableName of its own';
+    const remedies = { inbox: 'an inbox.consumer or queueGroup', version: 'a version.stream or queueGroup' };
+    const advice = `give one of them ${option === undefined ? 'a queueGroup or durableName' : remedies[option]} of its own`;
     super(
       firstHandler === secondHandler
         ? `${firstHandler} is registered twice for ${subscription}: list its controller in only one module; if these are two handlers, ${advice}`

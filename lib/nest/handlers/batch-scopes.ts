@@ -71,6 +71,7 @@ export class BatchScopes {
         subject,
         queueGroup,
         durableName,
+        option: 'inbox',
       });
     }
     this.owners.set(consumer, handler);

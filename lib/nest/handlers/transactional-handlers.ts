@@ -39,7 +39,8 @@ function assertNoStreamConflicts(handlers: readonly SubscribableHandler[]): void
     const other = others.find((one) => version === undefined || overlaps(one.subject, subject));
     if (other !== undefined) {
       const names = { firstHandler: other.name, secondHandler: name };
-      throw new HandlerConflictError({ ...names, subject, queueGroup, durableName });
+      const option = version === undefined ? 'inbox' : 'version';
+      throw new HandlerConflictError({ ...names, subject, queueGroup, durableName, option });
     }
     others.push(handler);
     scopes.set(scope, others);

@@ -94,6 +94,18 @@ describe('exactly-once handlers', () => {
     const shared = { inbox: { ...inbox, consumer: 'books' } };
     expect(() => selectTransactionalHandlers([handler('one', shared), handler('two', shared)])).toThrow(/one.*two/s);
   });
+
+  it.each([
+    ['an inbox.consumer', { inbox }, { inbox: { ...inbox, consumer: 'books' } }],
+    ['a version.stream', { version }, { version: { ...version, stream: 'books' } }],
+  ])('that differ only in durableName are advised %s or a queueGroup', (remedy, options, cured) => {
+    const create = (durableName: string, own: StanSubscriptionOptions, service = 'orders') =>
+      handler(durableName, { queueGroup: service, durableName, ...own }, { subject: 'ticket:created', service });
+    const check = (second: SubscribableHandler) => selectTransactionalHandlers([create('one', options), second]);
+    expect(() => check(create('two', options))).toThrow(`give one of them ${remedy} or queueGroup of its own`);
+    expect(check(create('two', cured))).toHaveLength(2);
+    expect(check(create('two', options, 'books'))).toHaveLength(2);
+  });
 });
 
 describe('the event store of a server', () => {
