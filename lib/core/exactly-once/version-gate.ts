@@ -8,6 +8,7 @@ import { getEntity, inTransaction } from './gated-handler.js';
 import { ParkedSource } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
 import { toVersionName } from './retried-versions.js';
+import type { ReusedVersions } from './reused-versions.js';
 import { checkForRoundedKey } from './rounded-keys.js';
 
 /**
@@ -23,6 +24,7 @@ export class VersionGate {
     private readonly options: ResolvedVersionOptions,
     private readonly early: EarlyEvents,
     private readonly parked: ParkedEvents,
+    private readonly reused: ReusedVersions,
   ) {}
 
   /** Resolves when the event may be acked: it was applied, now or earlier, or it is parked. */
@@ -41,9 +43,11 @@ export class VersionGate {
     if (outcome === 'stale') {
       const rounded = this.checkKey(entity, data, delivery);
       if (rounded !== undefined) throw rounded;
+      this.reused.check(entity, delivery, this.handler.name);
       this.skipStale(entity, delivery.message);
       return 'skipped';
     }
+    this.reused.record(entity, delivery);
     // Committed: if the process dies now, only the ack has to be sent again.
     delivery.ack();
     this.early.applied(entity);
@@ -62,6 +66,8 @@ export class VersionGate {
     const entity = { consumer, stream, key, version, first, mode, unknownKey };
     const outcome = await this.applyParked(entity, source.parked.attempts, data, delivery);
     if (outcome === 'early' || outcome === 'elsewhere') return 'skipped';
+    if (isNext(outcome)) this.reused.record(entity, delivery);
+    else this.reused.check(entity, delivery, this.handler.name);
     const attributes = { subject, sequence, handler: this.handler.name, stream, key, version };
     this.setup.emit({ type: 'unparked', ...attributes, outcome: isNext(outcome) ? 'counted' : 'stale' });
     this.early.applied(source.parked);
@@ -153,6 +159,8 @@ export class VersionGate {
     if (!isParked) return false;
     const rounded = this.checkKey(entity, data, delivery);
     if (rounded !== undefined && !(await this.isStored(event))) throw rounded;
+    // The store keeps the first event that is parked with a version.
+    if (!this.reused.check(entity, delivery, this.handler.name)) this.reused.record(entity, delivery);
     const { subject, sequence } = message;
     const { stream, key, version } = entity;
     emit({ type: 'parked', subject, sequence, handler: this.handler.name, stream, key, version });

@@ -14,7 +14,7 @@ import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js'
 import { FakeClock, settled } from '../../../support/fake-clock.js';
 import { eventually, latch, quietFor } from '../../../support/wait.js';
 
-type Event = readonly [key: string, version: number];
+type Event = readonly [key: string, version: number, content?: string];
 type Options = Partial<StanSubscriptionOptions> & { readonly waitMs?: number; readonly gapWarnMs?: number };
 
 class FinalFailure extends Error {}
@@ -46,6 +46,7 @@ class Orders {
   readonly deadLetters: unknown[] = [];
   readonly acked: string[] = [];
   readonly sweepFailures: unknown[] = [];
+  readonly warnings: string[] = [];
   /** Its events wait forever. */
   pausedSubject: string | undefined;
   /** Thrown by the handler, by key and version. */
@@ -86,6 +87,7 @@ class Orders {
       problems: this.problems,
       classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
       emit: (event: object) => void this.events.push({ ...event }),
+      warn: (text: string) => void this.warnings.push(text),
       storeDeadLetter: (subject: string, deadLetter: object) => {
         this.deadLetters.push([subject, deadLetter]);
         return Promise.resolve();
@@ -106,8 +108,7 @@ class Orders {
     afterEachTest.push(this.counting);
   }
 
-  handle(key: string, version: number): Promise<'skipped' | undefined> {
-    const data = [key, version] as const;
+  handle(...data: Event): Promise<'skipped' | undefined> {
     const delivery: HandlerDelivery = {
       message: this.createMessage(data, 0),
       source: { kind: 'delivered' },
@@ -675,4 +676,51 @@ describe('the sweeper', () => {
 
 it('a gate runs its handler without creating a signal', async () => {
   await expect(new Orders().handle('a', 0)).resolves.toBeUndefined();
+});
+
+describe('a reused version', () => {
+  const warning = expect.stringContaining('already had version 1 of ticket "a"');
+
+  it('is reported if this instance has applied the event that another one parked', async () => {
+    const other = new Orders();
+    await other.handle('a', 1);
+    const orders = new Orders({}, other.store);
+    await orders.handleAndRunParked('a', 0);
+    await orders.handle('a', 1);
+    expect([orders.ran, orders.warnings]).toEqual([['a.0', 'a.1'], []]);
+    await orders.handle('a', 1, 'changed');
+    expect(orders.warnings).toEqual([warning]);
+  });
+
+  it('is reported if a parked event is overtaken by another with its version', async () => {
+    const other = new Orders();
+    await other.handle('a', 1);
+    await other.counting.stop();
+    await other.handle('a', 0);
+    const orders = new Orders({}, other.store);
+    await orders.handle('a', 1, 'changed');
+    orders.counting.start();
+    await eventually(async () => (await orders.clock.advance(100), (await orders.parked()).length === 0));
+    await orders.untilAtRest();
+    expect(orders.warnings).toEqual([warning]);
+  });
+
+  it('is not reported for a redelivery, or if a corrected event follows a failed one', async () => {
+    const orders = new Orders();
+    orders.failures.set('a.0.wrong', new FinalFailure());
+    await expect(orders.handle('a', 0, 'wrong')).rejects.toThrow(FinalFailure);
+    await orders.handle('a', 0);
+    orders.deliver('a', 0, 1);
+    await orders.untilAtRest();
+    expect([orders.types(), orders.warnings]).toEqual([['deliverySkipped'], []]);
+  });
+
+  it('is compared only with the last 1,000 events', async () => {
+    const orders = new Orders();
+    for (let version = 0; version <= 1_000; version += 1) await orders.handle('a', version);
+    await orders.handle('a', 0, 'changed');
+    expect(orders.warnings).toEqual([]);
+    await orders.handle('a', 1, 'changed');
+    expect(orders.warnings).toEqual([warning]);
+  });
 });
