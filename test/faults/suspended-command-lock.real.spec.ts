@@ -139,7 +139,9 @@ it.each([
   const { createAdmin } = await createQueue(550);
   const [admin, stop] = [createAdmin(), new AbortController()];
   const shutDown = () => (stop.abort(), void admin.close());
-  const onProgress = (done: number) => void (done === 250 && schedule(shutDown));
+  const onProgress = (done: number) => {
+    if (done === 250) schedule(shutDown);
+  };
   const { done } = await admin.deadLetters.drop({ queue, all: true, signal: stop.signal, onProgress });
   await admin.close();
   expect([250, 500]).toContain(done);

@@ -110,7 +110,10 @@ export class Lease {
   /** Also succeeds if the lock has not expired, since the server accepts the same configuration twice. */
   async retake(): Promise<void> {
     try {
-      await this.create();
+      // After a suspension, the first request may go to a socket that the server has closed.
+      await this.create().catch((error: unknown) =>
+        isAlreadyExists(error) ? Promise.reject(error as Error) : this.create(),
+      );
       this.hasRival = false;
       this.confirmedAtMs = Date.now();
       void this.renew();

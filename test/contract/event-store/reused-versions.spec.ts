@@ -15,8 +15,12 @@ contract('the warning of a reused version', (t) => {
   async function start({ mode = 'every', server: serverOptions = {}, handle = () => undefined } = {}) {
     const [updated, deleted, dead] = [fresh('updated'), fresh('deleted'), fresh('dead')];
     const options = { version: { ...ticketVersions, waitMs: 0, mode }, deadLetter: { subject: dead } };
+    const run = () => {
+      handle();
+      count();
+    };
     const { server, log } = await t.app({
-      controllers: [updated, deleted].map((subject) => listenerFor(subject, options, () => (handle(), count()))),
+      controllers: [updated, deleted].map((subject) => listenerFor(subject, options, run)),
       server: { store: new MemoryEventStore(), subscription: durableQueue(fresh('orders')), ...serverOptions },
     });
     let outcomes = 0;

@@ -38,10 +38,18 @@ describe('the lease of a lock on JetStream', () => {
     expect(pull).toHaveBeenCalledOnce();
   });
 
-  it('warns, and assumes no rival, if the server does not respond', async () => {
+  it('is taken again without a warning if only the first request is lost', async () => {
     const { lease, create, warn, renewAfter } = createLease();
     await renewAfter(16_000);
     create.mockRejectedValueOnce(new JetStreamApiError('no response', 503));
+    await lease.retake();
+    expect([lease.mayBeLost, warn.mock.calls]).toEqual([false, []]);
+  });
+
+  it('warns, and assumes no rival, if the server does not respond', async () => {
+    const { lease, create, warn, renewAfter } = createLease();
+    await renewAfter(16_000);
+    create.mockRejectedValue(new JetStreamApiError('no response', 503));
     await lease.retake();
     expect([lease.hasRival, lease.mayBeLost]).toEqual([false, true]);
     expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('without a lock'));
