@@ -34,6 +34,17 @@ describe.skipIf(natsServerMinor() < 15)('raised replicas (needs nats-server 2.15
     await eventually(() => expect(ledger.missing).toEqual([]), patiently);
   });
 
+  it('doctor advises a step-down for the streams of delayed events, and no others', async () => {
+    const [nodes, ledger] = [await startCluster(), new DelayedLedger()];
+    await ledger.startInstance(toBroker(nodes));
+    await ledger.emit(toBroker(nodes), 1_000);
+    await eventually(async () => {
+      const { out } = await runCommand(toBroker(nodes), 'doctor', '--json');
+      const advised = [...out.matchAll(/--replicas 3;[^"]*"nats stream cluster step-down (\w+)/g)];
+      expect(advised.map(([, stream]) => stream).sort()).toEqual(streamNames);
+    }, patiently);
+  });
+
   it('a service with the documented permissions starts, stays healthy, and logs the commands', async () => {
     const rows = [...readTable('Permissions of every service'), ...readTable('Permissions for features')];
     const users = [

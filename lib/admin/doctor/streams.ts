@@ -6,6 +6,7 @@ import { formatAge, formatBytes, formatCount, formatDuration } from '../../core/
 import { adviseStepDown } from '../../drivers/jetstream/delayed/schedule.js';
 import { expiresEarly, ownStreams } from '../../drivers/jetstream/own-stream-table.js';
 import type { StreamPurpose } from '../../drivers/jetstream/own-stream-table.js';
+import { scaleUpCaution } from '../../drivers/jetstream/replica-advice.js';
 import { isControlSubject } from '../shared/internal-subscriptions.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 
@@ -25,14 +26,14 @@ export function checkMemoryStreams(snapshot: Snapshot): Observation[] {
 export function checkSingleReplicas(snapshot: Snapshot): Observation[] {
   return listStreams(snapshot)
     .filter(({ replicas }) => replicas === 1)
-    .map(({ about, title, name, purpose }) => {
+    .map(({ about, title, name, purpose, hasDelayedEvents = false }) => {
       const effect = `it is unavailable while that server is down${purpose === undefined ? '' : `, so ${ownStreams[purpose].loss}`}`;
-      const followUp = purpose === 'delayed' ? `; ${adviseStepDown(name)}` : '';
+      const followUp = hasDelayedEvents ? `; after that edit, ${adviseStepDown(name)}` : '';
       return {
         ...about,
         finding: `${title} has one replica in a cluster`,
-        remedy: `${effect}: ${formatShellCommand('nats stream edit', [name], ['--replicas 3'])}${followUp}`,
-        advice: `${effect}: give it three replicas${followUp && ', and then a new leader'}`,
+        remedy: `${effect}: ${formatShellCommand('nats stream edit', [name], ['--replicas 3'])}; ${scaleUpCaution}${followUp}`,
+        advice: `${effect}: give it three replicas${followUp && ', and then a new leader'}; ${scaleUpCaution}`,
       };
     });
 }
@@ -178,16 +179,19 @@ interface ListedStream {
   readonly purpose: StreamPurpose | undefined;
   readonly replicas?: number | undefined;
   readonly isInMemory?: boolean | undefined;
+  readonly hasDelayedEvents?: boolean | undefined;
 }
 
 /** Includes the stream of delayed events, which is not a channel. */
 function listStreams(snapshot: Snapshot): ListedStream[] {
   const { channels, delayedStream: delayed } = snapshot;
   const getPurpose = createPurposeFinder(snapshot);
-  const listed = oncePerStream(channels).map(({ subject, stream: name = subject, isShared, replicas, isInMemory }) => {
+  const listed = oncePerStream(channels).map((channel) => {
+    const { subject, stream: name = subject, isShared, replicas, isInMemory, hasDelayedEvents } = channel;
     const purpose = isShared === true ? undefined : getPurpose(subject);
-    return { name, title: `its stream "${name}"`, about: { subject }, purpose, replicas, isInMemory };
+    return { name, title: `its stream "${name}"`, about: { subject }, purpose, replicas, isInMemory, hasDelayedEvents };
   });
   if (delayed === undefined) return listed;
-  return [...listed, { ...delayed, title: `the stream "${delayed.name}"`, about: {}, purpose: 'delayed' }];
+  const title = `the stream "${delayed.name}"`;
+  return [...listed, { ...delayed, title, about: {}, purpose: 'delayed', hasDelayedEvents: true }];
 }

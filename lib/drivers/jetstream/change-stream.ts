@@ -4,10 +4,11 @@ import { errorText } from '../../core/errors/describe.js';
 import { isDoneWithin, pauseFor, systemClock } from '../../core/util/clock.js';
 import type { Clock } from '../../core/util/clock.js';
 import { formatDuration } from '../../core/util/format.js';
-import { isOlder, mayStallAfterScaleUp } from './connection/server-version.js';
+import { mayLoseEventsInScaleUp, mayStallAfterScaleUp } from './connection/server-version.js';
 import { adviseStepDown, hasDelayedEvents } from './delayed/schedule.js';
 import { isForbidden, JetStreamApiError } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from './jetstream-api.js';
+import { adviseReplicaRepair } from './replica-advice.js';
 
 export interface StreamChangeHost {
   /** Aborted when the driver closes. */
@@ -40,8 +41,16 @@ export async function changeStream(
   const wanted = { ...existing, ...changes };
   const { num_replicas: before = 1 } = existing;
   if ((wanted.num_replicas ?? 1) <= before) return (await api.updateStream(wanted)).config;
+  const quickApi = api.withTimeout(requestTimeoutMs);
+  const isAtRisk = before === 1 && mayLoseEventsInScaleUp(host.version());
+  // The reply to the update may be lost, or already count an event that has overtaken the copy.
+  const original = isAtRisk ? await quickApi.streamInfo(wanted.name).catch(() => undefined) : undefined;
   const finish = (updated: ScaledStream): Promise<unknown> =>
-    isDoneWithin(maxWaitMs, finishScaleUp(api.withTimeout(requestTimeoutMs), updated, before, host, clock), clock);
+    isDoneWithin(
+      maxWaitMs,
+      finishScaleUp(quickApi, updated, { ...(original ?? updated), config: existing }, host, clock),
+      clock,
+    );
   try {
     const updated = await api.updateStream(wanted);
     await finish(updated);
@@ -56,25 +65,28 @@ export async function changeStream(
   }
 }
 
-type ScaledStream = Pick<StreamInfo, 'config' | 'cluster'>;
+type ScaledStream = Pick<StreamInfo, 'config' | 'cluster'> & Partial<Pick<StreamInfo, 'state'>>;
 
 /**
- * Waits for the new replicas. If the first leader may stall delayed events, it then steps that leader down once, or logs
- * the command. Never rejects.
+ * Waits for the new replicas, and warns if they may lack older events. If the first leader may stall delayed events, it
+ * then steps that leader down once, or logs the command. Never rejects.
  */
 async function finishScaleUp(
   api: JetStreamApi,
   updated: ScaledStream,
-  replicasBefore: number,
+  before: ScaledStream,
   host: StreamChangeHost,
   clock: Clock,
 ): Promise<void> {
   const { name, num_replicas: replicas = 1 } = updated.config;
   const [startedAtMs, version] = [clock.nowMs(), host.version()];
-  // An older server can report a replica as current although it lacks events, and then make it the leader.
-  const isSafe = !isOlder(version, [2, 15]);
+  const { messages: eventsBefore = 0, last_seq: lastBefore = 0 } = before.state ?? {};
+  const hadOneReplica = (before.config.num_replicas ?? 1) === 1;
+  // A step-down could make an incomplete replica the leader.
+  const isSafe = !mayLoseEventsInScaleUp(version);
   let [info, firstLeader] = [updated, updated.cluster?.leader];
-  let mayStall = replicasBefore === 1 && mayStallAfterScaleUp(version);
+  let mayStall = hadOneReplica && mayStallAfterScaleUp(version);
+  let hasNewEvents = false;
   const needsStepDown = (): boolean => mayStall && hasDelayedEvents(info.config);
   let failure: unknown;
   while (!host.stopped.aborted && !isForbidden(failure)) {
@@ -84,10 +96,11 @@ async function finishScaleUp(
       failure = undefined;
       info = await api.streamInfo(name);
       firstLeader ??= info.cluster?.leader;
+      hasNewEvents ||= info.config.num_replicas === replicas && (info.state?.last_seq ?? 0) > lastBefore;
       if (hasReplicas(info, replicas)) {
         // Another instance may have raised the stream at the same time, and replaced the leader.
-        if (!needsStepDown() || info.cluster?.leader !== firstLeader) return;
-        if (!isSafe) break;
+        if (info.cluster?.leader !== firstLeader) mayStall = false;
+        if (!needsStepDown() || !isSafe) break;
         await api.request(`STREAM.LEADER.STEPDOWN.${name}`);
         mayStall = false;
       }
@@ -97,14 +110,18 @@ async function finishScaleUp(
     const pauseMs = waitedMs < maxWaitMs ? pollIntervalMs : background.pollIntervalMs;
     if (!isForbidden(failure)) await pauseFor(clock, pauseMs, host.stopped).catch(() => undefined);
   }
+  const repair = adviseReplicaRepair(name, replicas, before.cluster?.leader);
+  if (!isSafe && hadOneReplica && eventsBefore > 0 && hasNewEvents) {
+    const about = `the new replicas of the stream "${name}" may lack its older events`;
+    const reason = `events arrived during the copy, which is unsafe before nats-server 2.15 (this is ${version})`;
+    host.onWarning(new SubscribeFailedError(name, reason, { about, advice: `before any server restarts, ${repair}` }));
+  }
   if (!needsStepDown()) return;
   failure ??= `its new replicas were not current after ${formatDuration(clock.nowMs() - startedAtMs)}`;
   const about = `the stream "${name}" needs a new leader, or its delayed events may stop`;
   const reason = isSafe ? errorText(failure) : `on nats-server ${version}, a new replica may lack older events`;
-  const check = isSafe
-    ? ''
-    : `; if its first sequence has then risen, repeat that with --preferred ${firstLeader ?? 'OLD_LEADER'}`;
-  host.onWarning(new SubscribeFailedError(name, reason, { about, advice: adviseStepDown(name) + check }));
+  const advice = isSafe ? adviseStepDown(name) : `first ${repair}; in either case, ${adviseStepDown(name)}`;
+  host.onWarning(new SubscribeFailedError(name, reason, { about, advice }));
 }
 
 function hasReplicas({ cluster }: ScaledStream, count: number): boolean {

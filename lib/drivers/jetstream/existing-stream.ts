@@ -4,6 +4,7 @@ import { nsPerMs } from '../../core/util/clock.js';
 import { adviseStepDown, hasDelayedEvents } from './delayed/schedule.js';
 import type { StreamConfig } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
+import { scaleUpCaution } from './replica-advice.js';
 import { createStreamConfig, findDeclared } from './stream-config.js';
 
 /**
@@ -31,7 +32,7 @@ export interface StreamDifference {
   /** The update that would apply the option. */
   readonly change: Partial<StreamConfig>;
   readonly flag: string;
-  /** What an operator must do after the update, as the end of a sentence. */
+  /** What an operator must do before and after the update, as the end of a sentence. */
   readonly followUp?: string;
   /** The update only raises a limit or adds subjects, so it deletes no events. */
   readonly isRaise: boolean;
@@ -59,14 +60,14 @@ export function compareLimit(
   const { setting, unit, flag } = limits[option];
   const { [setting]: found = 0 } = existing;
   if (wanted === undefined || wanted === found) return undefined;
-  const needsStepDown = option === 'replicas' && found === 1 && hasDelayedEvents(existing);
+  const stepDown = hasDelayedEvents(existing) ? `; after that edit, ${adviseStepDown(existing.name)}` : '';
   return {
     option,
     wanted: wanted / unit,
     existing: found > 0 ? found / unit : 'no limit',
     change: { [setting]: wanted },
     flag: flag(wanted / unit),
-    ...(needsStepDown && { followUp: `; after that edit, ${adviseStepDown(existing.name)}` }),
+    ...(option === 'replicas' && found === 1 && { followUp: `; ${scaleUpCaution}${stepDown}` }),
     isRaise: found > 0 && (wanted <= 0 || wanted > found),
   };
 }

@@ -14,7 +14,7 @@ import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { getAckFloor, getLastAckTime, getLastDelivered } from './ack-floor.js';
 import { estimateUnsentSinceMs, getDroppedBeforeMs } from './retention-limits.js';
-import { isScheduleStream } from './delayed/schedule.js';
+import { hasDelayedEvents, isScheduleStream } from './delayed/schedule.js';
 import { getServerTimeMs, holds, isMissing, JetStreamApiError, unlessMissing } from './jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
 import { copiedChannelKey, stageKey, toStreamName } from './jetstream-streams.js';
@@ -282,6 +282,7 @@ function toChannelInfo(subject: string, stream: StreamInfo, consumers: readonly 
     },
     ...estimateGrowth(stream),
     ...(config.storage === 'memory' && { isInMemory: true }),
+    ...(hasDelayedEvents(config) && { hasDelayedEvents: true }),
     ...(config.discard === 'new' && { rejectsWhenFull: true }),
     ...(config.retention === 'interest' && { hasInterestRetention: true }),
     ...(stream.cluster?.name !== undefined && { replicas: config.num_replicas ?? 1 }),

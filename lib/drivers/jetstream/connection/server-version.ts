@@ -14,6 +14,15 @@ export function mayMisdirectTraces(server: string): boolean {
 }
 
 /**
+ * Whether the new replicas of a stream that had one can lack its older events. The leader accepts events before it sends
+ * its snapshot, and an empty replica starts at the first event that it gets. Since 2.15, the snapshot comes first.
+ * Source: nats-server 2.10.29 to 2.14.11 server/jetstream_cluster.go (monitorStream, errLastSeqMismatch).
+ */
+export function mayLoseEventsInScaleUp(server: string): boolean {
+  return isOlder(server, [2, 15]);
+}
+
+/**
  * Whether the first leader of a stream that had one replica neither restarts its sources nor retries the schedules that
  * fired during the change. Source: nats-server 2.14.4 and 2.15.2 server/stream.go (skipTeardown).
  */

@@ -1,7 +1,9 @@
 import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import { getMinAckFloor } from '../ack-floor.js';
+import { mayLoseEventsInScaleUp } from '../connection/server-version.js';
 import { configurationError, unlessMissing } from '../jetstream-api.js';
 import type { ConsumerInfo, JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
+import { replicaCheck } from '../replica-advice.js';
 import type { DueSource } from './due-sources.js';
 import { findDueTime, formatStepDown, schedulePrefix, toDueSubject, toEventSubject } from './schedule.js';
 import { afterRepair, assertDeliversDelayed } from './server-support.js';
@@ -45,7 +47,7 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
     }
     due = await getNext(toDueSubject(pattern), ackFloor + 1);
   }
-  if (schedule !== undefined) assertNotOverdue(later, schedule);
+  if (schedule !== undefined) assertNotOverdue(check, schedule);
   return true;
 }
 
@@ -53,7 +55,8 @@ export async function checkDelivery(check: DeliveryCheck, pattern: string): Prom
  * A leader never retries a schedule that it could not store when it fired, as while the store is full.
  * Source: nats-server 2.15.2 server/scheduler.go (markInflight).
  */
-function assertNotOverdue(later: StreamInfo, message: StoredEvent['message']): void {
+function assertNotOverdue(check: DeliveryCheck, message: StoredEvent['message']): void {
+  const { later } = check;
   const dueAt = findDueTime({ message });
   if (dueAt === undefined) return;
   // An event may be emitted with a time in the past.
@@ -62,14 +65,17 @@ function assertNotOverdue(later: StreamInfo, message: StoredEvent['message']): v
     const { name } = later.config;
     throw configurationError(
       `the server has not released event ${message.seq} of "${name}", due since ${dueAt}`,
-      `make sure that the server has free space, and then ${describeRelease(later, later)}; the events are kept in "${name}"`,
+      `make sure that the server has free space, and then ${describeRelease(later, check)}; the events are kept in "${name}"`,
     );
   }
 }
 
 /** A stream with one replica accepts a step-down, but ignores it. */
-function describeRelease({ config, cluster }: StreamInfo, later: StreamInfo): string {
-  if ((config.num_replicas ?? 1) > 1) return `run "${formatStepDown(config.name)}"`;
+function describeRelease({ config, cluster }: StreamInfo, { later, version }: DeliveryCheck): string {
+  const caution = mayLoseEventsInScaleUp(version)
+    ? `, but first ${replicaCheck}, since a replica that was added before nats-server 2.15 may lack older events`
+    : '';
+  if ((config.num_replicas ?? 1) > 1) return `run "${formatStepDown(config.name)}"${caution}`;
   return afterRepair(
     later.config,
     `restart the server${cluster?.name === undefined ? '' : ` "${cluster.leader ?? ''}"`}`,
@@ -99,11 +105,11 @@ export function toNoStreamError({ config: { name } }: StreamInfo, subject: strin
   );
 }
 
-function toStalledError({ later }: DeliveryCheck, stream: StreamInfo, due: StoredEvent['message']): JetStreamApiError {
-  const [name, target] = [later.config.name, stream.config.name];
+function toStalledError(check: DeliveryCheck, stream: StreamInfo, due: StoredEvent['message']): JetStreamApiError {
+  const [name, target] = [check.later.config.name, stream.config.name];
   return configurationError(
     `the stream "${target}" has not stored event ${due.seq} of "${name}", due since ${due.time}, and later ones are queued behind it`,
     `check the max_msg_size and the limits of "${target}" and the server's log; if they are fine, ` +
-      `${describeRelease(stream, later)}; the events are kept in "${name}"`,
+      `${describeRelease(stream, check)}; the events are kept in "${name}"`,
   );
 }

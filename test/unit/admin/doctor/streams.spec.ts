@@ -52,6 +52,15 @@ it('says what the loss of an own stream with one replica costs', () => {
   ]);
 });
 
+it('advises 2.15 before more replicas, and a step-down only for a stream with delayed events', () => {
+  const channels = [channel('a', {}, { replicas: 1 }), channel('b', {}, { replicas: 1, hasDelayedEvents: true })];
+  const found = find('single-replica', { channels });
+  const texts = found.flatMap(({ remedy, advice = '' }) => [remedy, advice]);
+  expect(texts.map((text) => /step-down b|a new leader/.test(text))).toEqual([false, false, true, true]);
+  for (const text of [...texts, find('away', { unavailable: ['the stream "a"'] })[0]?.remedy])
+    expect(text).toContain('before 2.15, first upgrade or stop the publishers');
+});
+
 it('advises neither a limit on an own stream nor a restart before the repair, when storage is full', () => {
   const channels = [channel('a:dead', {}, { bytes: 9 }), channel('a:dead.replay'), channel('orders')];
   const getRemedy = (delayedStream) =>

@@ -27,7 +27,13 @@ function setUp(purpose, { stream = {}, ...options }: Record<string, unknown>, se
     onWarning: ({ message }) => void warnings.push(message),
   };
   const own = new OwnStreams(api as never, resolved as never, host);
-  return { own, server, warnings, reconcile: (replicas?: number) => own.reconcile(purpose, server.config, replicas) };
+  return {
+    own,
+    host,
+    server,
+    warnings,
+    reconcile: (replicas?: number) => own.reconcile(purpose, server.config, replicas),
+  };
 }
 
 describe.each(purposes)('the own stream for %s', (purpose) => {
@@ -45,6 +51,15 @@ describe.each(purposes)('the own stream for %s', (purpose) => {
     await kept.reconcile();
     expect((await kept.reconcile()).num_replicas).toBe(1);
     expect(kept.warnings).toEqual([expect.stringContaining('nats stream edit own --replicas=3')]);
+  });
+
+  it('warns if it gets an event while it gets more replicas on nats-server 2.14', async () => {
+    const { host, server, reconcile, warnings } = setUp(purpose, { stream: { replicas: 3 }, existing: 'update' });
+    host.version = () => '2.14.5';
+    let sequence = 0;
+    Object.defineProperty(server, 'state', { enumerable: true, get: () => ({ messages: 1, last_seq: ++sequence }) });
+    await reconcile();
+    expect(warnings).toEqual([expect.stringContaining('the new replicas of the stream "own" may lack')]);
   });
 
   it('warns with the cost of its loss if it has fewer replicas than the events', async () => {
@@ -109,5 +124,7 @@ it.each([
 ])('advises a step-down after the edit if the stream of delayed events %s', async (_, options, eventReplicas) => {
   const { reconcile, warnings } = setUp('delayed', options, { subjects: ['_later.>', '_due.>'] });
   await reconcile(eventReplicas);
-  expect(warnings).toEqual([expect.stringMatching(/edit own --replicas=3.*"nats stream cluster step-down own"$/)]);
+  expect(warnings).toEqual([
+    expect.stringMatching(/edit own --replicas=3.*before 2\.15.*"nats stream cluster step-down own"$/),
+  ]);
 });

@@ -40,7 +40,7 @@ describe('checkDelivery, at noon on the clock of the server', () => {
   const dueEvent = (time) => ({ subject: '_due.orders', seq: 8, time: at(time) });
 
   /** Resolves with the error and its advice, if there is one. `stream` describes both streams. */
-  function check(messages, { cluster = undefined as object | undefined, ...stream } = {}) {
+  function check(messages, { cluster = undefined as object | undefined, version = '2.15.2', ...stream } = {}) {
     const api = {
       findStream: async () => ({ config: { name: 'orders', ...stream }, cluster }),
       async getEvent(_stream, { seq, next_by_subj: filter }) {
@@ -51,7 +51,7 @@ describe('checkDelivery, at noon on the clock of the server', () => {
     };
     const consumer = { config: { max_ack_pending: 20 }, delivered: { stream_seq: 0 }, ack_floor: { stream_seq: 0 } };
     const later = { config: { name: 'later', ...stream }, cluster, ts: at('12:00:00') };
-    const setup = { api, later, version: '2.15.2', getSource: async () => ({ consumer }) };
+    const setup = { api, later, version, getSource: async () => ({ consumer }) };
     return checkDelivery(setup as never, 'orders').then(
       () => undefined,
       (error: unknown) => `${String(error)}; ${(error as JetStreamApiError).classification.advice}`,
@@ -80,6 +80,7 @@ describe('checkDelivery, at noon on the clock of the server', () => {
   ])('if an event is stuck in "%s"', (name, message) => {
     it.each([
       ['three replicas', { num_replicas: 3 }, `run "nats stream cluster step-down ${name}";`],
+      ['three replicas on 2.14', { num_replicas: 3, version: '2.14.5' }, `${name}", but first check that the stream`],
       ['one server', { cluster: { leader: 'NDJ4' } }, ' restart the server;'],
       ['one replica in a cluster', { cluster: { name: 'eu', leader: 'nats-1' } }, 'restart the server "nats-1";'],
       ['one server and a max_age', { max_age: 1 }, 'first remove the max_age of "later"'],

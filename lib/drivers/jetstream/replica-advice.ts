@@ -1,0 +1,22 @@
+import { formatShellCommand } from '../../core/errors/shell-command.js';
+
+/** Follows each advice to raise a stream's replicas. It names the version, since a cluster may run several. */
+export const scaleUpCaution =
+  'on a nats-server before 2.15, first upgrade or stop the publishers, or the new replicas may lack older events';
+
+/**
+ * `nats stream info` shows only the leader's copy, and lists an incomplete replica as current. Such a replica starts
+ * late or, on 2.10, may number the new events from 1.
+ */
+export const replicaCheck =
+  "check that the stream has the same first_seq and last_seq in each server's /jsz?streams=true";
+
+/** Going back to one replica keeps only the leader's copy, so that leader must be the server that had the stream. */
+export function adviseReplicaRepair(stream: string, replicas: number, oldLeader: string | undefined): string {
+  const edit = (count: number): string => formatShellCommand('nats stream edit', [stream], [`--replicas=${count}`]);
+  const server = oldLeader === undefined ? 'the server with the most events' : `"${oldLeader}"`;
+  return (
+    `${replicaCheck}; if they differ, stop the publishers and services, make sure that ${server} is the leader, ` +
+    `since only its copy is kept, and run "${edit(1)}" and then "${edit(replicas)}"`
+  );
+}
