@@ -86,7 +86,7 @@ async function finishScaleUp(
   const isSafe = !mayLoseEventsInScaleUp(version);
   let [info, firstLeader] = [updated, updated.cluster?.leader];
   let mayStall = hadOneReplica && mayStallAfterScaleUp(version);
-  let hasNewEvents = false;
+  let lastAfter = lastBefore;
   const needsStepDown = (): boolean => mayStall && hasDelayedEvents(info.config);
   let failure: unknown;
   while (!host.stopped.aborted && !isForbidden(failure)) {
@@ -96,7 +96,9 @@ async function finishScaleUp(
       failure = undefined;
       info = await api.streamInfo(name);
       firstLeader ??= info.cluster?.leader;
-      hasNewEvents ||= info.config.num_replicas === replicas && (info.state?.last_seq ?? 0) > lastBefore;
+      // During an election, an empty replica may reply.
+      if (info.cluster?.leader !== undefined && info.config.num_replicas === replicas)
+        lastAfter = info.state?.last_seq ?? 0;
       if (hasReplicas(info, replicas)) {
         // Another instance may have raised the stream at the same time, and replaced the leader.
         if (info.cluster?.leader !== firstLeader) mayStall = false;
@@ -111,9 +113,9 @@ async function finishScaleUp(
     if (!isForbidden(failure)) await pauseFor(clock, pauseMs, host.stopped).catch(() => undefined);
   }
   const repair = adviseReplicaRepair(name, replicas, before.cluster?.leader);
-  if (!isSafe && hadOneReplica && eventsBefore > 0 && hasNewEvents) {
+  if (!isSafe && hadOneReplica && eventsBefore > 0 && lastAfter !== lastBefore) {
     const about = `the new replicas of the stream "${name}" may lack its older events`;
-    const reason = `events arrived during the copy, which is unsafe before nats-server 2.15 (this is ${version})`;
+    const reason = `its last sequence went from ${lastBefore} to ${lastAfter} during the copy, which is unsafe before nats-server 2.15`;
     host.onWarning(new SubscribeFailedError(name, reason, { about, advice: `before any server restarts, ${repair}` }));
   }
   if (!needsStepDown()) return;

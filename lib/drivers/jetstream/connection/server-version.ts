@@ -16,7 +16,8 @@ export function mayMisdirectTraces(server: string): boolean {
 /**
  * Whether the new replicas of a stream that had one can lack its older events. The leader accepts events before it sends
  * its snapshot, and an empty replica starts at the first event that it gets. Since 2.15, the snapshot comes first.
- * Source: nats-server 2.10.29 to 2.14.11 server/jetstream_cluster.go (monitorStream, errLastSeqMismatch).
+ * Before 2.12, an empty replica can also win the first election, even in an idle stream.
+ * Source: nats-server 2.10.29 to 2.14.11 server/jetstream_cluster.go (monitorStream, errLastSeqMismatch), raft.go (ScaleUp).
  */
 export function mayLoseEventsInScaleUp(server: string): boolean {
   return isOlder(server, [2, 15]);

@@ -237,8 +237,15 @@ describe('the warning that new replicas may lack older events', () => {
     expect(warnings).toEqual([warning]);
   });
 
+  it('is logged if an empty replica becomes the leader of an idle stream', async () => {
+    const empty = { version: '2.10.29', state: { messages: 0, last_seq: 0 } };
+    const { advance, warnings } = change({ num_replicas: 3 }, { ...ready, leader: 'b' }, {}, empty);
+    await advance(0);
+    expect(warnings).toEqual([expect.stringContaining('its last sequence went from 100 to 0')]);
+  });
+
   it('is logged if the stream stops replying after an event has arrived', async () => {
-    const { advance, server, warnings } = change({ num_replicas: 3 }, {}, {}, busy);
+    const { advance, server, warnings } = change({ num_replicas: 3 }, { leader: 'a' }, {}, busy);
     await advance(0);
     server.cluster = new Error('timeout');
     await advance(5_000);

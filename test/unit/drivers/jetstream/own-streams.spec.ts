@@ -56,6 +56,7 @@ describe.each(purposes)('the own stream for %s', (purpose) => {
   it('warns if it gets an event while it gets more replicas on nats-server 2.14', async () => {
     const { host, server, reconcile, warnings } = setUp(purpose, { stream: { replicas: 3 }, existing: 'update' });
     host.version = () => '2.14.5';
+    Object.assign(server, { cluster: { leader: 'a', replicas: [{ current: true }, { current: true }] } });
     let sequence = 0;
     Object.defineProperty(server, 'state', { enumerable: true, get: () => ({ messages: 1, last_seq: ++sequence }) });
     await reconcile();
