@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { listenerFor } from '../../support/contract.js';
 import { createResponder } from '../../support/requests.js';
+import { eventually } from '../../support/wait.js';
 import { readTable, runCommonFeatures, runOptionalFeatures, startSystem } from './fixture.js';
 
 it('on JetStream, a service and the commands need no other permissions', async () => {
@@ -39,6 +40,29 @@ it("with existing: 'update', a service raises a limit with the permission of tha
     await service.close();
   }
   expect(system.listViolations()).toEqual([]);
+});
+
+it.each([
+  ['with', true],
+  ['without', false],
+])('%s CONSUMER.LIST, a service handles a backlog and is healthy', async (_, mayList) => {
+  const shop = readTable('Permissions of every service').filter(
+    (row) => mayList || !row.join().includes('CONSUMER.LIST'),
+  );
+  const system = await startSystem('jetstream', { shop });
+  const publisher = await system.startService([listenerFor('order.paid', {}, () => undefined)]);
+  for (const id of [1, 2]) await publisher.client.emitAsync('order.placed', id);
+  await publisher.close();
+  const handled: number[] = [];
+  const { log, server } = await system.startService([
+    listenerFor('order.placed', {}, (id: number) => void handled.push(id)),
+  ]);
+  await eventually(() => {
+    const isSizeLogged = log.some(({ text }) => text.includes('2 events are stored'));
+    const violations = mayList ? [] : [expect.stringContaining('CONSUMER.LIST')];
+    expect([handled.length, isSizeLogged, system.listViolations()]).toEqual([2, mayList, violations]);
+  });
+  expect(server.problems()).toEqual([]);
 });
 
 it('doctor names a running service that may not report its health', async () => {
