@@ -213,28 +213,28 @@ describe('the warning that new replicas may lack older events', () => {
   });
 
   it.each([
-    ['the server runs 2.15', ready, {}, { ...busy, version: '2.15.0' }],
-    ['no event arrives', ready, {}, { ...busy, state: idle }],
-    ['the stream was empty', ready, {}, { ...busy, stored: { ...idle, messages: 0 } }],
-    ['the stream had two replicas', ready, { num_replicas: 2 }, busy],
-    ['the stream cannot be read afterwards', new Error('timeout'), {}, { ...busy, state: idle }],
-    ['only an empty replica replies', {}, {}, { ...busy, state: { messages: 0, last_seq: 0 } }],
-  ])('is not logged if %s', async (_, cluster, existing, options) => {
-    const { advance, results, config, warnings } = change({ num_replicas: 3 }, cluster, existing, options);
+    ['no event arrives', ready, { ...busy, state: idle }],
+    ['the stream was empty', ready, { ...busy, stored: { ...idle, messages: 0 } }],
+    ['the stream cannot be read afterwards', new Error('timeout'), { ...busy, state: idle }],
+    ['only an empty replica replies', {}, { ...busy, state: { messages: 0, last_seq: 0 } }],
+  ])('is not logged if %s', async (_, cluster, options) => {
+    const { advance, results, config, warnings } = change({ num_replicas: 3 }, cluster, {}, options);
     await advance(3_600_000);
     expect([results, warnings]).toEqual([[config], []]);
   });
 
   it.each([
-    ['the first read fails', { stored: new Error('timeout') }],
-    ['the update times out', { updateError }],
-    ['the stream is at its limit of events', {}],
-  ])('is logged if an event arrives during the copy and %s', async (_, options) => {
-    const { advance, server, warnings } = change({ num_replicas: 3 }, {}, {}, { version: '2.14.5', ...options });
+    ['is logged', 'the first read fails', {}, { stored: new Error('timeout') }],
+    ['is logged', 'the update times out', {}, { updateError }],
+    ['is logged', 'the stream is at its limit of events', {}, {}],
+    ['is not logged', 'the server runs 2.15', {}, { version: '2.15.0' }],
+    ['is not logged', 'the stream had two replicas', { num_replicas: 2 }, {}],
+  ])('%s if an event arrives during the copy and %s', async (result, _, existing, options) => {
+    const { advance, server, warnings } = change({ num_replicas: 3 }, {}, existing, { version: '2.14.5', ...options });
     await advance(1_000);
     Object.assign(server, { cluster: ready, state: { messages: 100, last_seq: 101 } });
     await advance(100);
-    expect(warnings).toEqual([warning]);
+    expect(warnings).toEqual(result === 'is logged' ? [warning] : []);
   });
 
   it('is logged if an empty replica becomes the leader of an idle stream', async () => {
