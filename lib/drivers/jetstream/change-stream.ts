@@ -21,7 +21,7 @@ export interface StreamChangeHost {
 const pollIntervalMs = 100;
 /** A large stream takes longer to copy, and its first publish must not time out meanwhile. */
 const maxWaitMs = 5_000;
-/** For the step-down of a stream that is still being copied after {@link maxWaitMs}. */
+/** For a stream that still awaits its step-down, or the leader that shows its state, after {@link maxWaitMs}. */
 const background = { pollIntervalMs: 1_000, maxWaitMs: 600_000 };
 /** A stream does not reply while it elects its leader. */
 const requestTimeoutMs = 500;
@@ -42,9 +42,9 @@ export async function changeStream(
   const { num_replicas: before = 1 } = existing;
   if ((wanted.num_replicas ?? 1) <= before) return (await api.updateStream(wanted)).config;
   const quickApi = api.withTimeout(requestTimeoutMs);
-  const isAtRisk = before === 1 && mayLoseEventsInScaleUp(host.version());
+  const mayLoseEvents = before === 1 && mayLoseEventsInScaleUp(host.version());
   // The reply to the update may be lost, or already count an event that has overtaken the copy.
-  const original = isAtRisk ? await quickApi.streamInfo(wanted.name).catch(() => undefined) : undefined;
+  const original = mayLoseEvents ? await quickApi.streamInfo(wanted.name).catch(() => undefined) : undefined;
   const finish = (updated: ScaledStream): Promise<unknown> =>
     isDoneWithin(
       maxWaitMs,
@@ -84,6 +84,7 @@ async function finishScaleUp(
   const hadOneReplica = (before.config.num_replicas ?? 1) === 1;
   // A step-down could make an incomplete replica the leader.
   const isSafe = !mayLoseEventsInScaleUp(version);
+  const isAtRisk = !isSafe && hadOneReplica && eventsBefore > 0;
   let [info, firstLeader] = [updated, updated.cluster?.leader];
   let mayStall = hadOneReplica && mayStallAfterScaleUp(version);
   let lastAfter = lastBefore;
@@ -91,7 +92,8 @@ async function finishScaleUp(
   let failure: unknown;
   while (!host.stopped.aborted && !isForbidden(failure)) {
     const waitedMs = clock.nowMs() - startedAtMs;
-    if (waitedMs >= (isSafe && needsStepDown() ? background.maxWaitMs : maxWaitMs)) break;
+    const keepsWaiting = isSafe ? needsStepDown() : isAtRisk && info.cluster?.leader === undefined;
+    if (waitedMs >= (keepsWaiting ? background.maxWaitMs : maxWaitMs)) break;
     try {
       failure = undefined;
       info = await api.streamInfo(name);
@@ -113,7 +115,7 @@ async function finishScaleUp(
     if (!isForbidden(failure)) await pauseFor(clock, pauseMs, host.stopped).catch(() => undefined);
   }
   const repair = adviseReplicaRepair(name, replicas, before.cluster?.leader);
-  if (!isSafe && hadOneReplica && eventsBefore > 0 && lastAfter !== lastBefore) {
+  if (isAtRisk && lastAfter !== lastBefore) {
     const about = `the new replicas of the stream "${name}" may lack its older events`;
     const reason = `its last sequence went from ${lastBefore} to ${lastAfter} during the copy, which is unsafe before nats-server 2.15`;
     host.onWarning(new SubscribeFailedError(name, reason, { about, advice: `before any server restarts, ${repair}` }));

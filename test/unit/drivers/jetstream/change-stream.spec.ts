@@ -19,7 +19,7 @@ function change(
   changes: object,
   cluster: object,
   existing = {},
-  { version = '2.15.2', updateError = undefined as Error | undefined, stored = idle as object, state = idle } = {},
+  { version = '2.15.2', updateError = undefined as Error | undefined, stored = idle, state = idle } = {},
 ) {
   const before = { name: 'orders', num_replicas: 1, ...existing };
   const config = { ...before, ...changes };
@@ -242,6 +242,15 @@ describe('the warning that new replicas may lack older events', () => {
     const { advance, warnings } = change({ num_replicas: 3 }, { ...ready, leader: 'b' }, {}, empty);
     await advance(0);
     expect(warnings).toEqual([expect.stringContaining('its last sequence went from 100 to 0')]);
+  });
+
+  it('is logged after a slow election, without holding up the caller', async () => {
+    const { advance, server, results, warnings } = change({ num_replicas: 3 }, {}, {}, { version: '2.10.29' });
+    await advance(9_000);
+    expect([results.length, warnings]).toEqual([1, []]);
+    Object.assign(server, { cluster: ready, state });
+    await advance(1_000);
+    expect(warnings).toEqual([warning]);
   });
 
   it('is logged if the stream stops replying after an event has arrived', async () => {
