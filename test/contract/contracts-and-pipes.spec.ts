@@ -7,7 +7,6 @@ import { Allow, IsArray, IsBoolean, IsDate, IsInt, IsOptional, IsString, Max, Va
 import { defineEvents, defineRequests, firstVersion, StanBatch, StanEventPattern } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
-import { changesIfConvertedAgain } from '../../lib/core/payload/converted-payloads.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { createController } from '../support/piped-handler.js';
@@ -131,12 +130,6 @@ contract('a contract with a ValidationPipe', (t) => {
           expect(Object.getPrototypeOf(received)).toBe((name === 'whitelist' ? Object : type).prototype);
         });
     });
-  });
-
-  it('keeps the input of a request only if a ValidationPipe gets its class', async () => {
-    const isRecorded = async (setUp: SetUp) =>
-      changesIfConvertedAgain(await request(Cents, { amount: 1 }, setUp), Cents);
-    expect([await isRecorded({}), await isRecorded({ pipes: [] })]).toEqual([true, false]);
   });
 
   describe('does not convert again', () => {

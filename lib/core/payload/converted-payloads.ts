@@ -7,17 +7,19 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
   const conversion = conversions.get(value as object);
   if (conversion === undefined || typeof type !== 'function' || type === Object || !(value instanceof type))
     return false;
+  const restores: (() => void)[] = [];
   try {
     // Promises cannot be compared, and nothing would handle the rejections of those that a trial creates.
     if (containsPromise(value)) return false;
     // A conversion may change its input, so it gets another instance. A copy would lack private fields.
-    const other = alignFields(conversion.repeat(), value, !conversion.isNested);
-    const again = conversion.convert(type as PayloadClass, other);
+    const again = conversion.convert(type as PayloadClass, alignFields(conversion.repeat(), value, restores));
     // `type` may be a base class, and that alone changes no value.
     Reflect.setPrototypeOf(again, Reflect.getPrototypeOf(value));
     return !isKept(value, again, value) && !isKept(value, again, conversion.repeat());
   } catch {
     return true;
+  } finally {
+    for (const restore of restores.reverse()) restore();
   }
 }
 
@@ -48,20 +50,18 @@ export function convertPayload(
   const input = copyData(payload);
   const instance = convert(type, payload);
   const repeat = (): unknown => convert(type, copyData(input));
-  conversions.set(instance, { convert, input, repeat, isNested: false });
+  conversions.set(instance, { convert, input, repeat });
   for (const [name, part] of Object.entries(instance))
     if (hasFields(part))
-      conversions.set(part, {
-        convert,
-        input: getField(input, name),
-        repeat: () => getField(repeat(), name),
-        isNested: true,
-      });
+      conversions.set(part, { convert, input: getField(input, name), repeat: () => getField(repeat(), name) });
   return instance;
 }
 
 /** The classes that a ValidationPipe gets in handlers without a contract, whose deserializer may call `read()`. */
 export const pipedClasses = new WeakSet<object>();
+
+/** Stands for all classes, which inherit from it. */
+export const anyClass: object = Function.prototype;
 
 function isPipedClass(type: object | null): boolean {
   return type !== null && (pipedClasses.has(type) || isPipedClass(Reflect.getPrototypeOf(type)));
@@ -72,28 +72,33 @@ interface Conversion {
   readonly input: unknown;
   /** Repeats the contract's conversion of the same input. */
   readonly repeat: () => unknown;
-  readonly isNested: boolean;
 }
 
 const conversions = new WeakMap<object, Conversion>();
 
 /**
- * Returns `target` with the fields of `source`, from which the contract has stripped those without a validator. A nested
- * object that differs is replaced, not changed: a `@Transform` may have returned it from the app's own data.
+ * Returns `target` with the fields of `source`, from which the contract has stripped those without a validator. A
+ * `@Transform` may have returned it from the app's own data, so plain data is copied, and an instance is restored.
  */
-function alignFields(target: unknown, source: unknown, isWritable = false): unknown {
+function alignFields(target: unknown, source: unknown, restores: (() => void)[]): unknown {
   if (target === source || !hasFields(target) || !hasFields(source)) return source;
   const entries = Object.entries(target);
   const fields = entries
     .filter(([name]) => Object.hasOwn(source, name))
-    .map(([name, field]) => [name, alignFields(field, getField(source, name))] as const);
-  if (fields.length === entries.length && fields.every(([name, field]) => isEqual(field, getField(target, name))))
-    return target;
-  // class-transformer also calls the constructor without arguments.
-  const aligned = isWritable ? target : new ((Reflect.getPrototypeOf(target)?.constructor ?? Object) as PayloadClass)();
-  for (const name of Object.keys(aligned)) if (!Object.hasOwn(source, name)) Reflect.deleteProperty(aligned, name);
-  for (const [name, field] of fields) Reflect.set(aligned, name, field);
-  return aligned;
+    .map(([name, field]) => [name, alignFields(field, getField(source, name), restores)] as const);
+  if (Array.isArray(target)) return fields.map(([, field]) => field);
+  if (Reflect.getPrototypeOf(target) === Object.prototype) return Object.fromEntries(fields);
+  const isAligned =
+    fields.length === entries.length && fields.every(([name, field]) => isEqual(field, getField(target, name)));
+  if (isAligned || !Object.isExtensible(target)) return target;
+  const saved = Object.getOwnPropertyDescriptors(target);
+  restores.push(() => {
+    for (const name of Object.keys(target)) Reflect.deleteProperty(target, name);
+    Object.defineProperties(target, saved);
+  });
+  for (const [name] of entries) if (!Object.hasOwn(source, name)) Reflect.deleteProperty(target, name);
+  for (const [name, value] of fields) Reflect.defineProperty(target, name, { value });
+  return target;
 }
 
 function containsPromise(value: unknown): boolean {

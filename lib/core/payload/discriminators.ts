@@ -1,6 +1,6 @@
 /**
  * Runs a conversion, and puts back the `@Type()` discriminators that class-transformer deletes from its input. No public
- * API tells those from what a `@Transform` deletes, so the storage hands out wrapped type functions during this call.
+ * API distinguishes those from what a `@Transform` deletes, so the storage hands out wrapped type functions during this call.
  */
 export function keepDiscriminators<T>(storage: TransformerStorage | undefined, convert: () => T): T {
   if (storage === undefined) return convert();

@@ -28,7 +28,7 @@ export function findChanges(before: object, after: unknown, sent: unknown, repea
     // The parameter's class may lack the property.
     if (field === changed || !Object.hasOwn(after, name)) return [];
     // An absent property may get a default, but `new ObjectId(undefined)` is a random id.
-    if (field === undefined) return typeof toJson(changed) === 'string' ? name : [];
+    if (field === undefined) return isId(toJson(changed)) ? name : [];
     const repeatField = (): unknown => getField(repeat(), name);
     if (hasSameShape(field, changed) && (given === undefined || hasFields(given)))
       return findChanges(field, changed, given, repeatField).map((path) => `${name}.${path}`);
@@ -36,6 +36,11 @@ export function findChanges(before: object, after: unknown, sent: unknown, repea
     // A value that was not sent under this name is renamed, or else generated.
     return (given === undefined ? isKept(field, repeatField(), field) : !isEqual(field, given)) ? name : [];
   });
+}
+
+/** The JSON of an ObjectId or a UUID. */
+function isId(json: unknown): boolean {
+  return typeof json === 'string' && /^[\da-f-]{24,}$/.test(json);
 }
 
 function hasSameShape(one: unknown, other: unknown): one is object {

@@ -83,7 +83,7 @@ export class HandlerRegistry {
     const declaredName = getDeclarations(extras)?.handlerName;
     const name = this.names.get(extras) ?? declaredName;
     if (!(contractKey in options || requestRulesKey in options))
-      for (const type of getPipedClasses(callback) ?? []) pipedClasses.add(type);
+      for (const type of getPipedClasses(callback)) pipedClasses.add(type);
     this.registered.push({
       pattern,
       callback,

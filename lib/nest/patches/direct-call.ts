@@ -1,5 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
+import { anyClass } from '../../core/payload/converted-payloads.js';
 import { transactionParameter } from '../stan-context.js';
 import { getPipedClass } from './pipe-errors.js';
 
@@ -17,14 +18,13 @@ export function getPayloadParameters(handler: MessageHandler): readonly PayloadP
   return (handler as RecordedHandler)[recordKey]?.payloads ?? [];
 }
 
-/** The classes to which a ValidationPipe converts a handler's arguments. Undefined if unknown, as with request scope. */
-export function getPipedClasses(handler: MessageHandler): readonly object[] | undefined {
-  return handler.next === undefined ? (handler as RecordedHandler)[recordKey]?.pipedClasses : undefined;
+/** The classes whose instances a ValidationPipe may convert for a handler; any if that is unknown, as with request scope. */
+export function getPipedClasses(handler: MessageHandler): readonly object[] {
+  return (handler.next === undefined ? (handler as RecordedHandler)[recordKey]?.pipedClasses : undefined) ?? [anyClass];
 }
 
-/** Whether a ValidationPipe may convert a handler's payload. */
 export function isPiped(handler: MessageHandler): boolean {
-  return getPipedClasses(handler)?.length !== 0;
+  return getPipedClasses(handler).length > 0;
 }
 
 /** Whether a handler's method is known to get nothing but the payload, so that it cannot reach its context. */
@@ -112,9 +112,13 @@ function listPayloads({ params = [], pipes = [] }: CallParts): PayloadParameter[
 }
 
 function listPipedClasses({ params, pipes = [] }: CallParts): object[] | undefined {
-  return params
-    ?.filter(({ type, data }) => type === payloadType || (typeof type === 'string' && data !== transactionParameter))
-    .flatMap(({ metatype, pipes: own }) => [...pipes, ...own].flatMap((pipe) => getPipedClass(pipe, metatype) ?? []));
+  return params?.flatMap(({ type, data, metatype, pipes: own }) => {
+    const isCustom = typeof type === 'string' && data !== transactionParameter;
+    if (type !== payloadType && !isCustom) return [];
+    const classes = [...pipes, ...own].flatMap((pipe) => getPipedClass(pipe, metatype, isCustom) ?? []);
+    // The parameter may be a part of a payload, whose own class is unknown.
+    return classes.length > 0 && (isCustom || data !== undefined) ? [anyClass] : classes;
+  });
 }
 
 export function isThenable(value: unknown): boolean {

@@ -45,9 +45,14 @@ export function getThrowingPipe(error: unknown): PipeKind | undefined {
 }
 
 /** The class to which `pipe` converts a parameter of this type, if it is a ValidationPipe. */
-export function getPipedClass(pipe: object, metatype: unknown): object | undefined {
+export function getPipedClass(pipe: object, metatype: unknown, isCustom: boolean): object | undefined {
+  if (!isValidationPipe(pipe)) return undefined;
   const type = (pipe as Pipe).expectedType ?? metatype;
-  return isValidationPipe(pipe) && typeof type === 'function' && type !== Object ? type : undefined;
+  if (typeof type !== 'function' || type === Object) return undefined;
+  if (overrides(pipe, 'transform') || overrides(pipe, 'toValidate')) return type;
+  return (pipe as Pipe).toValidate?.({ metatype: type, type: isCustom ? 'custom' : 'body' }) === false
+    ? undefined
+    : type;
 }
 
 type PipeKind = 'validation' | 'other';
@@ -57,6 +62,7 @@ interface Pipe {
   readonly expectedType?: unknown;
   /** Its option `transform`. */
   readonly isTransformEnabled?: boolean;
+  toValidate?(metadata: object): boolean;
   transform(...args: unknown[]): unknown;
 }
 
@@ -84,7 +90,7 @@ function isValidationPipe(pipe: object): boolean {
 function createRecordingPipe(pipe: Pipe, warnOfChange: ChangeWarning): Pipe {
   const isValidation = isValidationPipe(pipe);
   if (isValidation && Object.isExtensible(pipe)) recordValidationResults(pipe);
-  const isOverridden = isValidation && overridesTransform(pipe);
+  const isOverridden = isValidation && overrides(pipe, 'transform');
   // A subclass may change a value on purpose.
   const isChecked = isValidation && !isOverridden && pipe.isTransformEnabled === true;
   return {
@@ -161,10 +167,10 @@ function addValidationResult(result: unknown): void {
   validationResults.add(result);
 }
 
-function overridesTransform(pipe: Pipe): boolean {
+function overrides(pipe: object, method: keyof Pipe): boolean {
   let definitions = 0;
   for (let owner: object | null = pipe; owner !== null; owner = Reflect.getPrototypeOf(owner))
-    if (Object.hasOwn(owner, 'transform')) definitions += 1;
+    if (Object.hasOwn(owner, method)) definitions += 1;
   return definitions > 1;
 }
 

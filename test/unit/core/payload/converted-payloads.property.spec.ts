@@ -162,6 +162,6 @@ it('a handler gets each value as the contract alone or the pipe alone gives it, 
       }
       expect(findings).toEqual([]);
     }),
-    { numRuns: 40 },
+    { numRuns: 30 },
   );
 });

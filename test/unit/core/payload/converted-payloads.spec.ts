@@ -9,13 +9,17 @@ import { Allow, IsInt, IsOptional, ValidateNested } from 'class-validator';
 import { ObjectId } from 'mongodb';
 import { defineEvents, defineRequests, StanEventPattern } from 'nestjs-stan';
 import { of } from 'rxjs';
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
+import { anyClass, pipedClasses } from '../../../../lib/core/payload/converted-payloads.js';
 import { startFakeApp } from '../../../support/fake-app.js';
 import { HiddenId, startPipedHandler } from '../../../support/piped-handler.js';
 import { latch, nextTurn } from '../../../support/wait.js';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc');
+
+// The handlers of an earlier test in this worker may have added it.
+beforeEach(() => void pipedClasses.delete(anyClass));
 
 const toCents = Transform(({ value }) => Math.round(value * 100));
 const transforming = (options = {}) => [new ValidationPipe({ transform: true, ...options })];
@@ -71,6 +75,19 @@ describe('the trial conversion', () => {
     );
   });
 
+  it('leaves the other fields of such an instance in their order', async () => {
+    const free = Object.assign(Object.create(Plan.prototype), { trialDays: 7, seats: 1 });
+    class Signup {
+      @Transform(() => free) @Allow() plan: unknown;
+    }
+    const { receive } = await startPipedHandler(Signup, {
+      pipes: transforming(),
+      interceptor: { intercept: (context, next) => ((context.getArgs()[0].plan = new Plan(50)), next.handle()) },
+    });
+    await receive({ plan: 'free' });
+    expect(JSON.stringify(free)).toBe('{"trialDays":7,"seats":1}');
+  });
+
   it('lets the pipe convert a nested class with a private field and a stripped one', async () => {
     class Address {
       // eslint-disable-next-line no-restricted-syntax -- a class of an app
@@ -80,6 +97,9 @@ describe('the trial conversion', () => {
       }
       set zip(zip: string) {
         this.#zip = zip;
+      }
+      toJSON() {
+        return { zip: this.#zip };
       }
     }
     class Order extends Counted {
@@ -155,6 +175,7 @@ describe('a payload that the app keeps', () => {
     ['without a pipe', {}],
     ['with another kind of pipe', { pipes: [{ transform: (value) => value }] }],
     ['if its parameter is Readonly', { pipes: transforming(), type: Object }],
+    ['if the pipe does not convert its type', { pipes: transforming(), type: String }],
   ])('holds no copy of the event %s', async (_, setUp) => {
     expect(await holdsInput((input) => deliver(input, setUp))).toBe(false);
   });
@@ -185,19 +206,37 @@ describe('a ValidationPipe does not convert again', () => {
     expect(await received).toEqual({ amount: 1999 });
   });
 
-  it('the result of read() in a deserializer', async () => {
-    class Base extends Cents {}
-    const shop = defineEvents({ paid: class extends Base {} });
+  class Price extends Cents {}
+  class Offer {
+    @Type(() => Price) @ValidateNested() tax!: Price;
+  }
+
+  it.each([
+    ['for a base class', Scope.DEFAULT, class extends Price {}, undefined],
+    ['for a request-scoped controller', Scope.REQUEST, Price, undefined],
+    ['for a nested class', Scope.DEFAULT, Offer, 'tax'],
+  ])('the result of read() in a deserializer, %s', async (_, scope, schema, property) => {
+    pipedClasses.delete(Price);
+    const received = latch<Price>();
+    @Controller({ scope })
+    class Payments {
+      @StanEventPattern('paid')
+      paid(@Payload(property) price: Price) {
+        received.open(price);
+      }
+    }
+    const shop = defineEvents({ paid: schema });
     const deserialize = async (bytes) => ({
       pattern: 'paid',
       data: await shop.read('paid', JSON.parse(String(bytes))),
     });
-    const setUp = {
-      Pattern: StanEventPattern('paid'),
-      pipes: transforming(),
+    const { driver } = await startFakeApp({
+      controllers: [Payments],
       server: { deserializer: { deserialize } },
-    };
-    expect(await (await startPipedHandler(Base, setUp)).receive({ amount: 19.99 })).toEqual({ amount: 1999 });
+      configure: (app) => app.useGlobalPipes(...transforming()),
+    });
+    driver.subscriptions[0].deliver({ data: '{"amount":19.99,"tax":{"amount":19.99}}' });
+    expect((await received.wait()).amount).toBe(1999);
   });
 
   it.each([
@@ -262,6 +301,7 @@ describe('the warning about a value that a pipe has changed', () => {
     @IsOptional() @Transform(({ value }) => value ?? []) tags = undefined;
     @IsOptional() @Transform(({ value }) => value ?? new Counted()) settings = undefined;
     @IsOptional() @Transform(({ value }) => value ?? new Date()) at = undefined;
+    @IsOptional() @Transform(({ value }) => value ?? { toJSON: () => '0' }) discount = undefined;
   }
   class Generated {
     @Expose() @Transform(() => randomUUID()) @Allow() id!: string;
