@@ -222,7 +222,7 @@ function describeObject(value: object): string {
   return shorten(`{ ${keys.join(', ')} }`);
 }
 
-function isInvalidDate(value: unknown): boolean {
+export function isInvalidDate(value: unknown): boolean {
   return types.isDate(value) && Number.isNaN(value.getTime());
 }
 

@@ -142,7 +142,7 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   const exported: unknown[] = Object.values(library);
   const isBuiltIn: ConstraintFilter = ({ name, async }) => !async && exported.includes(name);
   const check: PayloadChecker = (value, isPiped) => run(value, () => true, isPiped);
-  check.withoutIo = (value) => run(value, isBuiltIn);
+  check.withoutIo = (value) => run(value, isBuiltIn, false);
   return check;
 }
 

@@ -7,29 +7,36 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
   const conversion = conversions.get(value as object);
   if (conversion === undefined || typeof type !== 'function' || type === Object || !(value instanceof type))
     return false;
-  const restores: (() => void)[] = [];
+  const saved = new Map<object, PropertyDescriptorMap>();
   try {
     // Promises cannot be compared, and nothing would handle the rejections of those that a trial creates.
     if (containsPromise(value)) return false;
     // A conversion may change its input, so it gets another instance. A copy would lack private fields.
-    const again = conversion.convert(type as PayloadClass, alignFields(conversion.repeat(), value, restores));
+    const again = conversion.convert(type as PayloadClass, alignFields(conversion.repeat(), value, saved));
     // `type` may be a base class, and that alone changes no value.
     Reflect.setPrototypeOf(again, Reflect.getPrototypeOf(value));
     return !isKept(value, again, value) && !isKept(value, again, conversion.repeat());
   } catch {
     return true;
   } finally {
-    for (const restore of restores.reverse()) restore();
+    for (const [target, descriptors] of saved) restoreFields(target, descriptors);
   }
 }
 
 /** The values that a contract has converted, and that differ in the `result` of a pipe. Never throws. */
 export function findChangedProperties(value: unknown, result: unknown): string[] {
   const conversion = conversions.get(value as object);
-  let repeated: unknown;
   try {
     if (conversion === undefined || value === result || containsPromise(value)) return [];
-    return findChanges(value as object, result, conversion.input, () => (repeated ??= conversion.repeat()));
+    const { convert, input, repeat } = conversion;
+    const repeated: { once?: unknown; twice?: unknown } = {};
+    const convertTwice = (): unknown => convert((value as object).constructor as PayloadClass, repeat());
+    return findChanges(
+      value as object,
+      result,
+      input,
+      (times) => (repeated[times] ??= times === 'once' ? repeat() : convertTwice()),
+    );
   } catch {
     return [];
   }
@@ -38,7 +45,7 @@ export function findChangedProperties(value: unknown, result: unknown): string[]
 /**
  * Converts a payload. If a ValidationPipe may get it, this records a copy of the input for as long as the instance lives,
  * and also for the nested instances, which a handler may select with `@Payload('name')`.
- * @param isPiped - undefined if the result is not for a handler
+ * @param isPiped - undefined for `read()`, whose caller may pass the result on to a pipe
  */
 export function convertPayload(
   convert: Conversion['convert'],
@@ -57,7 +64,7 @@ export function convertPayload(
   return instance;
 }
 
-/** The classes that a ValidationPipe gets in handlers without a contract, whose deserializer may call `read()`. */
+/** The classes that a ValidationPipe gets from elsewhere than its handler's contract, such as `read()` in a deserializer. */
 export const pipedClasses = new WeakSet<object>();
 
 /** Stands for all classes, which inherit from it. */
@@ -77,28 +84,31 @@ interface Conversion {
 const conversions = new WeakMap<object, Conversion>();
 
 /**
- * Returns `target` with the fields of `source`, from which the contract has stripped those without a validator. A
- * `@Transform` may have returned it from the app's own data, so plain data is copied, and an instance is restored.
+ * Gives `target` the fields of `source`, from which the contract has stripped those without a validator. A `@Transform`
+ * may have returned it from the app's own data, so its properties are saved first.
  */
-function alignFields(target: unknown, source: unknown, restores: (() => void)[]): unknown {
+function alignFields(target: unknown, source: unknown, saved: Map<object, PropertyDescriptorMap>): unknown {
   if (target === source || !hasFields(target) || !hasFields(source)) return source;
-  const entries = Object.entries(target);
-  const fields = entries
-    .filter(([name]) => Object.hasOwn(source, name))
-    .map(([name, field]) => [name, alignFields(field, getField(source, name), restores)] as const);
-  if (Array.isArray(target)) return fields.map(([, field]) => field);
-  if (Reflect.getPrototypeOf(target) === Object.prototype) return Object.fromEntries(fields);
-  const isAligned =
-    fields.length === entries.length && fields.every(([name, field]) => isEqual(field, getField(target, name)));
-  if (isAligned || !Object.isExtensible(target)) return target;
-  const saved = Object.getOwnPropertyDescriptors(target);
-  restores.push(() => {
-    for (const name of Object.keys(target)) Reflect.deleteProperty(target, name);
-    Object.defineProperties(target, saved);
-  });
-  for (const [name] of entries) if (!Object.hasOwn(source, name)) Reflect.deleteProperty(target, name);
-  for (const [name, value] of fields) Reflect.defineProperty(target, name, { value });
+  for (const [name, field] of Object.entries(target)) {
+    const isStripped = !Object.hasOwn(source, name);
+    const value = isStripped ? undefined : alignFields(field, getField(source, name), saved);
+    if ((!isStripped && isEqual(value, field)) || !Object.isExtensible(target)) continue;
+    if (!saved.has(target)) saved.set(target, Object.getOwnPropertyDescriptors(target));
+    if (isStripped) Reflect.deleteProperty(target, name);
+    else Reflect.defineProperty(target, name, { value });
+  }
   return target;
+}
+
+function restoreFields(target: object, descriptors: PropertyDescriptorMap): void {
+  try {
+    // The first call fails before anything is deleted, and the second restores the order.
+    Object.defineProperties(target, descriptors);
+    for (const name of Object.keys(target)) Reflect.deleteProperty(target, name);
+    Object.defineProperties(target, descriptors);
+  } catch {
+    // A read-only Proxy, which has also rejected the change.
+  }
 }
 
 function containsPromise(value: unknown): boolean {

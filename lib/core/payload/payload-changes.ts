@@ -1,4 +1,6 @@
-import { isDeepStrictEqual, types } from 'node:util';
+import { isDeepStrictEqual } from 'node:util';
+
+import { isInvalidDate } from '../errors/describe.js';
 
 /**
  * Whether a second conversion has kept a value. A property that was absent may get a default. A value may also change if
@@ -10,7 +12,7 @@ export function isKept(before: unknown, after: unknown, repeated: unknown): bool
     return isEqual(before, after) || !isDeepStrictEqual(before, repeated);
   if (Reflect.getPrototypeOf(before) !== Reflect.getPrototypeOf(after)) return false;
   if (Array.isArray(before) && before.length !== getField(after, 'length')) return false;
-  if (differsPrivately(before, after) && isDeepStrictEqual(toJson(before), toJson(repeated))) return false;
+  if (differsPrivately(before, after) && !differsPrivately(before, repeated)) return false;
   return Object.entries(before).every(([name, field]) =>
     isKept(field, getField(after, name), getField(repeated, name)),
   );
@@ -19,28 +21,29 @@ export function isKept(before: unknown, after: unknown, repeated: unknown): bool
 /**
  * The paths of the values that the contract has converted and a pipe has changed, and of the ids that it has made up.
  * @param sent - the input of the contract
- * @param repeat - returns another result of the contract's conversion
+ * @param repeat - converts that input again, once or twice
  */
-export function findChanges(before: object, after: unknown, sent: unknown, repeat: () => unknown): string[] {
+export function findChanges(before: object, after: unknown, sent: unknown, repeat: Repeat): string[] {
   if (!hasFields(after)) return [];
   return Object.entries(before).flatMap(([name, field]: [string, unknown]) => {
     const [changed, given] = [getField(after, name), getField(sent, name)];
     // The parameter's class may lack the property.
     if (field === changed || !Object.hasOwn(after, name)) return [];
+    const repeatField: Repeat = (times) => getField(repeat(times), name);
     // An absent property may get a default, but `new ObjectId(undefined)` is a random id.
-    if (field === undefined) return isId(toJson(changed)) ? name : [];
-    const repeatField = (): unknown => getField(repeat(), name);
+    if (field === undefined) return isId(changed) && !isKept(changed, repeatField('twice'), changed) ? name : [];
     if (hasSameShape(field, changed) && (given === undefined || hasFields(given)))
       return findChanges(field, changed, given, repeatField).map((path) => `${name}.${path}`);
     if (isKept(field, changed, field)) return [];
     // A value that was not sent under this name is renamed, or else generated.
-    return (given === undefined ? isKept(field, repeatField(), field) : !isEqual(field, given)) ? name : [];
+    return (given === undefined ? isKept(field, repeatField('once'), field) : !isEqual(field, given)) ? name : [];
   });
 }
 
-/** The JSON of an ObjectId or a UUID. */
-function isId(json: unknown): boolean {
-  return typeof json === 'string' && /^[\da-f-]{24,}$/.test(json);
+type Repeat = (times: 'once' | 'twice') => unknown;
+
+function isId(value: unknown): boolean {
+  return typeof getField(value, 'toHexString') === 'function' || typeof toJson(value) === 'string';
 }
 
 function hasSameShape(one: unknown, other: unknown): one is object {
@@ -51,15 +54,19 @@ function hasSameShape(one: unknown, other: unknown): one is object {
   return !Array.isArray(one) || one.length === getField(other, 'length');
 }
 
-/** Whether two objects have equal fields, but `toJSON()` shows a difference, as for two ObjectIds of bson 5. */
-function differsPrivately(one: object, other: object): boolean {
-  if (!('toJSON' in one) || !isDeepStrictEqual(Object.entries(one), Object.entries(other))) return false;
-  return !isDeepStrictEqual(toJson(one), toJson(other));
+function differsPrivately(one: unknown, other: unknown): boolean {
+  const json = toJson(one);
+  return json !== undefined && Object.keys(other ?? {}).length === 0 && !isDeepStrictEqual(json, toJson(other));
 }
 
+/**
+ * The JSON of a value that has only private fields, such as an ObjectId of bson 5. The `toJSON()` of other objects is not
+ * called, since it may delete their fields.
+ */
 function toJson(value: unknown): unknown {
   try {
-    return hasFields(value) ? (value as { toJSON?: () => unknown }).toJSON?.() : undefined;
+    if (!hasFields(value) || !('toJSON' in value) || Object.keys(value).length > 0) return undefined;
+    return (value as { toJSON: () => unknown }).toJSON();
   } catch {
     // A secret may refuse to be serialized.
     return undefined;
@@ -68,8 +75,7 @@ function toJson(value: unknown): unknown {
 
 /** On Node 20, two invalid dates are not deeply equal. */
 export function isEqual(one: unknown, other: unknown): boolean {
-  if (types.isDate(one) && types.isDate(other)) return Object.is(one.getTime(), other.getTime());
-  return isDeepStrictEqual(one, other);
+  return isDeepStrictEqual(one, other) || (isInvalidDate(one) && isInvalidDate(other));
 }
 
 export function getField(value: unknown, name: string): unknown {

@@ -117,7 +117,7 @@ function listPipedClasses({ params, pipes = [] }: CallParts): object[] | undefin
     if (type !== payloadType && !isCustom) return [];
     const classes = [...pipes, ...own].flatMap((pipe) => getPipedClass(pipe, metatype, isCustom) ?? []);
     // The parameter may be a part of a payload, whose own class is unknown.
-    return classes.length > 0 && (isCustom || data !== undefined) ? [anyClass] : classes;
+    return classes.length > 0 && (isCustom || data !== undefined) ? [...classes, anyClass] : classes;
   });
 }
 

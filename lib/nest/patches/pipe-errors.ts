@@ -49,7 +49,8 @@ export function getPipedClass(pipe: object, metatype: unknown, isCustom: boolean
   if (!isValidationPipe(pipe)) return undefined;
   const type = (pipe as Pipe).expectedType ?? metatype;
   if (typeof type !== 'function' || type === Object) return undefined;
-  if (overrides(pipe, 'transform') || overrides(pipe, 'toValidate')) return type;
+  // A pipe that the app has written itself may have another `toValidate()`.
+  if (!('isTransformEnabled' in pipe) || overrides(pipe, 'transform') || overrides(pipe, 'toValidate')) return type;
   return (pipe as Pipe).toValidate?.({ metatype: type, type: isCustom ? 'custom' : 'body' }) === false
     ? undefined
     : type;

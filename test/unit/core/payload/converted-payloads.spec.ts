@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Controller, createParamDecorator, Scope, ValidationPipe } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
-import { Expose, Transform, Type } from 'class-transformer';
+import { Expose, plainToClass, Transform, Type } from 'class-transformer';
 import { Allow, IsInt, IsOptional, ValidateNested } from 'class-validator';
 import { ObjectId } from 'mongodb';
 import { defineEvents, defineRequests, StanEventPattern } from 'nestjs-stan';
@@ -18,8 +18,8 @@ import { latch, nextTurn } from '../../../support/wait.js';
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc');
 
-// The handlers of an earlier test in this worker may have added it.
-beforeEach(() => void pipedClasses.delete(anyClass));
+// The handlers of an earlier test in this worker may have added them.
+beforeEach(() => [anyClass, Cents].forEach((type) => pipedClasses.delete(type)));
 
 const toCents = Transform(({ value }) => Math.round(value * 100));
 const transforming = (options = {}) => [new ValidationPipe({ transform: true, ...options })];
@@ -110,9 +110,66 @@ describe('the trial conversion', () => {
     expect([count, address.zip]).toEqual([4, '123']);
   });
 
+  it('does not fail an event if a looked-up object rejects writes', async () => {
+    const reject = () => expect.unreachable();
+    const free = new Proxy({ seats: 1 }, { defineProperty: reject });
+    class Signup {
+      @Transform(() => free) @Allow() plan: unknown;
+    }
+    const { receive } = await startPipedHandler(Signup, {
+      pipes: transforming(),
+      interceptor: { intercept: (context, next) => ((context.getArgs()[0].plan = { seats: 50 }), next.handle()) },
+    });
+    expect(await receive({ plan: 'free' })).toEqual({ plan: { seats: 50 } });
+    expect(free.seats).toBe(1);
+  });
+
+  it('keeps a subclass of Date', async () => {
+    class ZonedDate extends Date {}
+    class Meeting {
+      @Transform(({ value }) => (typeof value === 'string' ? new ZonedDate(value) : value)) @Allow() at: unknown;
+    }
+    const { receive } = await startPipedHandler(Meeting, { pipes: transforming() });
+    expect((await receive({ at: '2026-01-02' })).at).toBeInstanceOf(ZonedDate);
+  });
+
+  it('lets the pipe convert if a transform keeps its own kind of array', async () => {
+    class Tags extends Array {}
+    class Post extends Counted {
+      @Transform(({ obj }) => (obj.tags instanceof Tags ? obj.tags : Tags.from(obj.tags.split(','))))
+      @Allow()
+      tags: unknown;
+    }
+    const { receive } = await startPipedHandler(Post, { pipes: implicit() });
+    expect((await receive({ tags: 'a,b', count: '4' })).count).toBe(4);
+  });
+
+  it('does not call a toJSON() that could delete a field', async () => {
+    class Login {
+      @Allow() token?: string;
+      toJSON() {
+        delete this.token;
+        return this;
+      }
+    }
+    const { receive } = await startPipedHandler(Login, { pipes: transforming() });
+    expect((await receive({ token: 't' })).token).toBe('t');
+  });
+
+  it('lets the pipe add a default to an empty payload that has a toJSON()', async () => {
+    class Visit {
+      @IsOptional() page?: string;
+      source = 'web';
+      toJSON() {
+        return { source: this.source };
+      }
+    }
+    const { receive } = await startPipedHandler(Visit, { pipes: transforming() });
+    expect((await receive({})).source).toBe('web');
+  });
+
   describe('compares a value with private fields by its toJSON()', () => {
     class Money {
-      readonly currency = 'EUR';
       // eslint-disable-next-line no-restricted-syntax -- a value class of an app
       readonly #cents;
       constructor(cents) {
@@ -124,8 +181,8 @@ describe('the trial conversion', () => {
     }
 
     it.each([
-      ['without public fields', HiddenId, 'a1', 'a1'],
-      ['with a public field, whose empty copy throws', Money, 500, { cents: 500n }],
+      ['if its copy is random', HiddenId, 'a1', 'a1'],
+      ['if its copy is empty, and throws', Money, 500, { cents: 500n }],
     ])('%s', async (_, Value, sent, json) => {
       class Paid {
         @Transform(({ value }) => new Value(value)) @Allow() value: unknown;
@@ -188,6 +245,8 @@ describe('a payload that the app keeps', () => {
     await startPipedHandler(Cents, { pipes: transforming() });
     const rules = defineRequests({ pay: { reply: Cents } }).rules.get('pay');
     expect(await holdsInput((input) => defineEvents({ paid: Cents }).read('paid', input))).toBe(false);
+    // As after the start of a request-scoped handler.
+    pipedClasses.add(anyClass);
     expect(await holdsInput((input) => rules.check('reply', input))).toBe(false);
   });
 });
@@ -204,6 +263,37 @@ describe('a ValidationPipe does not convert again', () => {
     await nextTurn();
     calls[0]();
     expect(await received).toEqual({ amount: 1999 });
+  });
+
+  it("the result of read() in an interceptor that unwraps the payload of the handler's contract", async () => {
+    class Envelope {
+      @Allow() body: unknown;
+    }
+    const inner = defineEvents({ paid: Cents });
+    const intercept = async (context, next) => {
+      const args = context.getArgs();
+      args[0] = await inner.read('paid', args[0].body);
+      return next.handle();
+    };
+    const { receive } = await startPipedHandler(Envelope, {
+      type: Cents,
+      pipes: transforming(),
+      interceptor: { intercept },
+    });
+    expect(await receive({ body: { amount: 19.99 } })).toEqual({ amount: 1999 });
+  });
+
+  it('if the app has written the pipe itself, with its own toValidate()', async () => {
+    class OwnPipe {
+      readonly exceptionFactory = Error;
+      toValidate = (metatype) => metatype.name !== 'Object' && typeof metatype === 'function';
+      transform(value, { metatype }) {
+        // eslint-disable-next-line @typescript-eslint/no-deprecated -- 0.4.0 has no plainToInstance()
+        return this.toValidate(metatype) ? plainToClass(metatype, value) : value;
+      }
+    }
+    const { receive } = await startPipedHandler(Cents, { pipes: [new OwnPipe()] });
+    expect(await receive({ amount: 19.99 })).toEqual({ amount: 1999 });
   });
 
   class Price extends Cents {}
@@ -297,7 +387,9 @@ describe('the warning about a value that a pipe has changed', () => {
     expect(pipeWarnings()).toEqual([expect.stringContaining('expectedType')]);
   });
 
+  const system = new ObjectId('a'.repeat(24));
   class Defaults {
+    @IsOptional() @Transform(({ value }) => value ?? system) author = undefined;
     @IsOptional() @Transform(({ value }) => value ?? []) tags = undefined;
     @IsOptional() @Transform(({ value }) => value ?? new Counted()) settings = undefined;
     @IsOptional() @Transform(({ value }) => value ?? new Date()) at = undefined;
