@@ -26,8 +26,13 @@ async function createQueue(count = 2) {
   const add = (sequence: number) => manager.jetstream().publish(queue, createDeadLetterBytes({ sequence }));
   await Promise.all(Array.from({ length: count }, (_, index) => add(index + 1)));
   const logged: string[] = [];
-  const createAdmin = () => {
-    const admin = new StanAdmin({ servers: server.url, driver: jetstream(), log: (line) => logged.push(line) });
+  const createAdmin = (options = {}) => {
+    const admin = new StanAdmin({
+      servers: server.url,
+      driver: jetstream(),
+      log: (line) => logged.push(line),
+      ...options,
+    });
     cleanUpAfterTest(() => admin.close());
     return admin;
   };
@@ -47,6 +52,7 @@ async function createQueue(count = 2) {
 
   return {
     operator,
+    add,
     createAdmin,
     startReplay,
     expireLock: () => manager.consumers.delete('dead', lockName),
@@ -117,18 +123,51 @@ describe('a suspended replay on JetStream', () => {
   });
 });
 
-it('a replay whose renewals get replies creates its lock only once', async () => {
-  const { startReplay, operator } = await createQueue();
+it.each([
+  ['are timeouts', false],
+  ['are messages of the queue', true],
+])('a replay creates its lock only once if the replies to its renewals %s', async (_title, getsMessage) => {
+  const { startReplay, operator, add } = await createQueue();
   const creates = operator.subscribe(`$JS.API.CONSUMER.CREATE.dead.${lockName}.>`);
   const renewals = operator.subscribe(`$JS.API.CONSUMER.MSG.NEXT.dead.${lockName}`);
   await operator.flush();
   const replay = await startReplay(1);
+  if (getsMessage) await add(3);
   moveClock(5_000);
   await eventually(() => renewals.getReceived() >= 4);
   moveClock(5_000);
   await replay.finish();
   await operator.flush();
   expect(creates.getReceived()).toBe(1);
+});
+
+it.each([
+  ['has not expired', false],
+  ['has expired', true],
+])('a silent replay reads the queue again only if its lock has expired: it %s', async (_title, isExpired) => {
+  const { startReplay, expireLock, operator } = await createQueue();
+  const suspended = await startReplay(1);
+  moveClock();
+  if (isExpired) await expireLock();
+  const creates = operator.subscribe('$JS.API.CONSUMER.CREATE.dead.>');
+  await operator.flush();
+  await suspended.finish();
+  await operator.flush();
+  expect(creates.getReceived() > 1).toBe(isExpired);
+});
+
+it('a drop that has read the queue again still warns that its index was full', async () => {
+  const { createAdmin, expireLock } = await createQueue(550);
+  // The lock is gone long before the second batch ends.
+  let expiring: Promise<unknown> | undefined;
+  const onProgress = (done: number) => {
+    expiring ??= expireLock();
+    if (done === 500) moveClock();
+  };
+  const admin = createAdmin({ limits: { indexedEntries: 540 } });
+  const { warnings } = await admin.deadLetters.drop({ queue, all: true, onProgress });
+  await expiring;
+  expect(warnings).toEqual([expect.stringContaining('only the oldest 540')]);
 });
 
 it.each([

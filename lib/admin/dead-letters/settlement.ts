@@ -18,6 +18,8 @@ export class Settlement {
   private readonly taken: DeadLetterStep[] = [];
   private readonly skipped = new Set<number>();
   private readonly openAtStart: readonly IndexEntry[];
+  /** Reading the queue again can clear the index's own flag. */
+  private readonly wasIndexFull: boolean;
   /** The connection on which the queue was last read. */
   private connectionId: number | undefined;
 
@@ -27,6 +29,7 @@ export class Settlement {
     private readonly setup: SettlementSetup,
   ) {
     this.openAtStart = selected.filter(({ done }) => done === undefined);
+    this.wasIndexFull = setup.index.isFull;
     this.connectionId = setup.lock.connectionId;
   }
 
@@ -68,7 +71,7 @@ export class Settlement {
     const warnings = [...new Set(lock.warnings)];
     if (skipped.size > 0)
       warnings.push(`another command took over the lock and finished ${skipped.size} of the dead letters`);
-    if (index.isFull)
+    if (this.wasIndexFull || index.isFull)
       warnings.push(`only the oldest ${this.context.limits.indexedEntries} open dead letters were considered`);
     return { done: taken.length, remaining: Math.max(0, stored.length - taken.length), steps: taken, warnings };
   }
@@ -85,9 +88,9 @@ export class Settlement {
     const { lease, connection } = this.setup.lock;
     while (lease?.mayBeLost === true) {
       const wasWaiting = lease.hasRival;
-      await session.finishBeforeClose(() =>
-        lease.retake().then(() => (lease.hasRival ? undefined : this.findSettled())),
-      );
+      await session.finishBeforeClose(async () => {
+        if (!(await lease.retake()) && !lease.hasRival) await this.findSettled();
+      });
       if (lease.hasRival && !wasWaiting) session.log('another command is running; waiting for it to finish');
       if (lease.hasRival) await pauseFor(systemClock, retakeEveryMs);
       if (this.setup.request.signal?.aborted === true || (lease.hasRival && deadline.isOver)) return [];

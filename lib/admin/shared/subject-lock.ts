@@ -61,9 +61,10 @@ export async function whileLocked<T>(
     inactive_threshold: leaseMs * nsPerMs,
     metadata: { [consumerMetadata.lock]: owner, [consumerMetadata.lockId]: randomUUID() },
   };
-  const create = (): Promise<unknown> => api.putConsumer(stream, config, 'create');
+  const create = async (): Promise<string> => (await api.putConsumer(stream, config, 'create')).created;
+  let created: string;
   try {
-    await create();
+    created = await create();
   } catch (error) {
     if (!isAlreadyExists(error)) {
       // The stream may have reached its consumer limit, or the user may lack the permission.
@@ -75,7 +76,7 @@ export async function whileLocked<T>(
     throw toLockedError(request, holder?.config.metadata?.[consumerMetadata.lock], error, expiryNote);
   }
   const native = connection.driver.native() as NatsConnection;
-  const lease = new Lease(request, create, () => renew(native, api.nextSubject(stream, name)));
+  const lease = new Lease(request, created, create, () => renew(native, api.nextSubject(stream, name)));
   const renewing = setInterval(() => void lease.renew(), renewEveryMs);
   try {
     return await work(connection, lease);
@@ -98,7 +99,9 @@ export class Lease {
 
   constructor(
     private readonly request: LockRequest,
-    private readonly create: () => Promise<unknown>,
+    /** When the server created the lock's consumer. */
+    private created: string,
+    private readonly create: () => Promise<string>,
     private readonly pull: () => Promise<boolean>,
   ) {}
 
@@ -107,19 +110,25 @@ export class Lease {
     return Date.now() - this.confirmedAtMs > maxSilenceMs;
   }
 
-  /** Also succeeds if the lock has not expired, since the server accepts the same configuration twice. */
-  async retake(): Promise<void> {
+  /**
+   * Resolves with true if the lock had never expired. The server accepts the same configuration twice, and then keeps the
+   * consumer.
+   */
+  async retake(): Promise<boolean> {
+    const before = this.created;
     try {
       // After a suspension, the first request may go to a socket that the server has closed.
-      await this.create().catch((error: unknown) =>
+      this.created = await this.create().catch((error: unknown) =>
         isAlreadyExists(error) ? Promise.reject(error as Error) : this.create(),
       );
       this.hasRival = false;
       this.confirmedAtMs = Date.now();
       void this.renew();
+      return this.created === before;
     } catch (error) {
       this.hasRival = isAlreadyExists(error);
       if (!this.hasRival) warnOfMissingLock(this.request, error);
+      return false;
     }
   }
 
@@ -188,5 +197,6 @@ function toLockedError(
 /** A pull request resets the consumer's inactivity timer. Resolves with whether the server has replied. */
 function renew(connection: NatsConnection, subject: string): Promise<boolean> {
   const request = JSON.stringify({ batch: 1, expires: renewEveryMs * nsPerMs });
-  return connection.request(subject, request, { timeout: renewEveryMs * 2 }).then(Boolean, () => false);
+  // The reply may be a message with its own subject, which the client's shared inbox would not match.
+  return connection.request(subject, request, { timeout: renewEveryMs * 2, noMux: true }).then(Boolean, () => false);
 }
