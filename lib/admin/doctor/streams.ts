@@ -32,7 +32,7 @@ export function checkSingleReplicas(snapshot: Snapshot): Observation[] {
       return {
         ...about,
         finding: `${title} has one replica in a cluster`,
-        remedy: `${effect}: ${formatShellCommand('nats stream edit', [name], ['--replicas 3'])}; ${scaleUpCaution}${followUp}`,
+        remedy: `${effect}; ${scaleUpCaution}; to add them: ${formatShellCommand('nats stream edit', [name], ['--replicas 3'])}${followUp}`,
         advice: `${effect}: give it three replicas${followUp && ', and then a new leader'}; ${scaleUpCaution}`,
       };
     });

@@ -32,7 +32,7 @@ export class ReusedVersions {
       this.warn(
         `${handler}: event ${sequence} of ${describeValue(subject)} was skipped, because an event with another subject or ` +
           `payload already had version ${entity.version} of ${entity.stream} ${describeValue(entity.key)}; ` +
-          'the publisher must raise the version for every event, also for a deletion, and must not reuse an id',
+          'unless it is a copy of that event, its publisher must raise the version, also for a deletion, and must not reuse an id',
       );
     }
     return true;

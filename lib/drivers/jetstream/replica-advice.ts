@@ -2,14 +2,14 @@ import { formatShellCommand } from '../../core/errors/shell-command.js';
 
 /** Follows each advice to raise a stream's replicas. It names the version, since a cluster may run several. */
 export const scaleUpCaution =
-  'on a nats-server before 2.15, first upgrade or stop the publishers (not enough before 2.12), or the new replicas may lack older events';
+  'on a nats-server before 2.15, first upgrade or stop the publishers (before 2.12, upgrade), since the new replicas may otherwise lack older events';
 
 /**
  * `nats stream info` shows only the leader's copy, and lists an incomplete replica as current. Such a replica starts
  * late or, before 2.12, may number the new events from 1.
  */
 export const replicaCheck =
-  "check that the stream has the same first_seq and last_seq in each server's /jsz?streams=true";
+  "check that the stream has the same first_seq and last_seq in each server's /jsz?streams=true, apart from events that arrive or expire meanwhile";
 
 /** Going back to one replica keeps only the leader's copy, so that leader must be the server that had the stream. */
 export function adviseReplicaRepair(stream: string, replicas: number, oldLeader: string | undefined): string {
