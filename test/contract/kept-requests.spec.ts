@@ -4,7 +4,7 @@ import { Transform } from 'class-transformer';
 import { IsInt } from 'class-validator';
 import { defineRequests } from 'nestjs-stan';
 import { expect, it } from 'vitest';
-import { changesIfConvertedAgain } from '../../lib/core/payload/converted-payloads.js';
+import { findChangedProperties } from '../../lib/core/payload/converted-payloads.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { createController } from '../support/piped-handler.js';
@@ -28,6 +28,7 @@ contract('a request that a handler keeps', (t) => {
     });
     await (await t.client()).sendAsync(subject, { amount: 1 });
     expect(kept).toEqual({ amount: 100 });
-    expect(changesIfConvertedAgain(kept, Cents)).toBe(hasInput);
+    // Only the input shows that the contract has converted a property.
+    expect(findChangedProperties(kept, { amount: 10_000 })).toEqual(hasInput ? ['amount'] : []);
   });
 });

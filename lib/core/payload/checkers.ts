@@ -129,7 +129,7 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   const transformerStorage = classPackages.transformerStorage() as TransformerStorage | undefined;
   const convert = (target: PayloadClass, value: unknown): object =>
     keepDiscriminators(transformerStorage, () => transformer.plainToClass(target, value) as object);
-  const run = (value: unknown, shouldRun: ConstraintFilter, isPiped?: boolean): ReturnType<PayloadChecker> => {
+  const run = (value: unknown, shouldRun: ConstraintFilter, isPiped = false): ReturnType<PayloadChecker> => {
     if (typeof value !== 'object' || value === null || Array.isArray(value))
       return { issues: [{ path: '', message: 'expected an object' }] };
     const instance = convertPayload(convert, type, value, isPiped);
@@ -142,7 +142,7 @@ export function dtoChecker(type: PayloadClass, option: string, owner: Owner): Pa
   const exported: unknown[] = Object.values(library);
   const isBuiltIn: ConstraintFilter = ({ name, async }) => !async && exported.includes(name);
   const check: PayloadChecker = (value, isPiped) => run(value, () => true, isPiped);
-  check.withoutIo = (value) => run(value, isBuiltIn, false);
+  check.withoutIo = (value) => run(value, isBuiltIn);
   return check;
 }
 

@@ -66,7 +66,7 @@ export class ContractRules {
     const version = checkers.length;
     this.assertVersionable(subject, version, data);
     const wire = version === 1 ? data : { ...(data as object), [this.versionField]: version };
-    const checked = run(checkers, version, data, false);
+    const checked = run(checkers, version, data);
     if (checked instanceof Promise) onPending?.(wire);
     return after(checked, (result) => {
       if (result.issues !== undefined)

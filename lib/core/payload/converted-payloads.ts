@@ -27,10 +27,10 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
 export function findChangedProperties(value: unknown, result: unknown): string[] {
   const conversion = conversions.get(value as object);
   try {
-    if (conversion === undefined || value === result || containsPromise(value)) return [];
+    if (conversion?.input === undefined || value === result || containsPromise(value)) return [];
     const { convert, input, repeat } = conversion;
     const repeated: { once?: unknown; twice?: unknown } = {};
-    const convertTwice = (): unknown => convert((value as object).constructor as PayloadClass, repeat());
+    const convertTwice = (): unknown => convert((result as object).constructor as PayloadClass, repeat());
     return findChanges(
       value as object,
       result,
@@ -43,41 +43,34 @@ export function findChangedProperties(value: unknown, result: unknown): string[]
 }
 
 /**
- * Converts a payload. If a ValidationPipe may get it, this records a copy of the input for as long as the instance lives,
- * and also for the nested instances, which a handler may select with `@Payload('name')`.
- * @param isPiped - undefined for `read()`, whose caller may pass the result on to a pipe
+ * Converts a payload, and records its instance and the nested ones, which a handler may select with `@Payload('name')`.
+ * @param isPiped - keeps a copy of the input for as long as the instance lives. Any other instance reaches a pipe only if
+ * the app hands it over, and its trial then runs on a copy of that instance.
  */
 export function convertPayload(
   convert: Conversion['convert'],
   type: PayloadClass,
   payload: object,
-  isPiped = isPipedClass(type),
+  isPiped: boolean,
 ): object {
-  if (!isPiped) return convert(type, payload);
-  const input = copyData(payload);
+  const input = isPiped ? copyData(payload) : undefined;
   const instance = convert(type, payload);
-  const repeat = (): unknown => convert(type, copyData(input));
-  conversions.set(instance, { convert, input, repeat });
+  const record = (value: object, select: (whole: unknown) => unknown): unknown =>
+    conversions.set(value, {
+      convert,
+      input: select(input),
+      repeat: isPiped ? () => select(convert(type, copyData(input))) : () => copyInstance(value),
+    });
+  record(instance, (whole) => whole);
   for (const [name, part] of Object.entries(instance))
-    if (hasFields(part))
-      conversions.set(part, { convert, input: getField(input, name), repeat: () => getField(repeat(), name) });
+    if (hasFields(part)) record(part, (whole) => getField(whole, name));
   return instance;
-}
-
-/** The classes that a ValidationPipe gets from elsewhere than its handler's contract, such as `read()` in a deserializer. */
-export const pipedClasses = new WeakSet<object>();
-
-/** Stands for all classes, which inherit from it. */
-export const anyClass: object = Function.prototype;
-
-function isPipedClass(type: object | null): boolean {
-  return type !== null && (pipedClasses.has(type) || isPipedClass(Reflect.getPrototypeOf(type)));
 }
 
 interface Conversion {
   readonly convert: (type: PayloadClass, value: unknown) => object;
   readonly input: unknown;
-  /** Repeats the contract's conversion of the same input. */
+  /** Repeats the contract's conversion of the same input, or else copies its result. */
   readonly repeat: () => unknown;
 }
 
@@ -113,6 +106,14 @@ function restoreFields(target: object, descriptors: PropertyDescriptorMap): void
 
 function containsPromise(value: unknown): boolean {
   return isPromise(value) || (hasFields(value) && Object.values(value).some(containsPromise));
+}
+
+function copyInstance(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyInstance);
+  // A value without fields may have private ones, which a copy would lack.
+  if (!hasFields(value) || Object.keys(value).length === 0) return value;
+  const fields = Object.fromEntries(Object.entries(value).map(([name, field]) => [name, copyInstance(field)]));
+  return Object.setPrototypeOf(fields, Reflect.getPrototypeOf(value));
 }
 
 function copyData(value: unknown): unknown {

@@ -3,7 +3,7 @@ import type { PayloadIssue } from '../errors/publish.js';
 import { InvalidReplyError, InvalidRequestError } from '../errors/requests.js';
 import type { RequestContracts } from '../options/request-contracts.js';
 import { toChecker } from './checkers.js';
-import { pipedClasses } from './converted-payloads.js';
+
 import type { PayloadChecker, PayloadSchema } from './schemas.js';
 
 const owner = 'defineRequests';
@@ -29,11 +29,7 @@ export class RequestRules {
    * Resolves with the output of the schema.
    * @throws InvalidRequestError, InvalidReplyError or the error of a validator, as rejections
    */
-  async check(
-    part: RequestPart,
-    data: unknown,
-    isPiped = pipedClasses.has(this.schemas[part] as object),
-  ): Promise<unknown> {
+  async check(part: RequestPart, data: unknown, isPiped?: boolean): Promise<unknown> {
     const result = await this.checkers[part](data, isPiped);
     if (result.issues === undefined) return result.value;
     throw new (part === 'request' ? InvalidRequestError : InvalidReplyError)(this.subject, result.issues);

@@ -152,7 +152,7 @@ export type CheckResult =
 
 /** Validates one payload. */
 export interface PayloadChecker {
-  /** @param isPiped - for a handler's payload, whether a ValidationPipe may get the result */
+  /** @param isPiped - whether the result is for a handler whose ValidationPipe may convert it */
   (value: unknown, isPiped?: boolean): CheckResult | Promise<CheckResult>;
   /**
    * For data that the app has not asked to validate. Skips every validator that may be asynchronous: it could run I/O, and

@@ -1,18 +1,7 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import type { ContractRules } from '../../core/payload/contract-rules.js';
-import { pipedClasses } from '../../core/payload/converted-payloads.js';
-import type { RequestRules } from '../../core/payload/request-rules.js';
-import { contractKey } from '../event-contract.js';
-import {
-  assertPattern,
-  getDeclarations,
-  getNestPatterns,
-  requestRulesKey,
-  takesTransactionKey,
-} from '../metadata/handler-metadata.js';
+import { assertPattern, getDeclarations, getNestPatterns, takesTransactionKey } from '../metadata/handler-metadata.js';
 import type { DeclaredPattern } from '../metadata/handler-metadata.js';
-import { getPipedClasses } from '../patches/direct-call.js';
 import type { Controller } from '../patches/registration.js';
 
 /**
@@ -84,8 +73,6 @@ export class HandlerRegistry {
   private push({ callback, isEventHandler, extras }: AddHandlerCall, pattern: unknown, options: object): void {
     const declaredName = getDeclarations(extras)?.handlerName;
     const name = this.names.get(extras) ?? declaredName;
-    const schemas = listSchemas(options as Extras);
-    for (const type of getPipedClasses(callback)) if (!schemas.includes(type)) pipedClasses.add(type);
     this.registered.push({
       pattern,
       callback,
@@ -141,13 +128,6 @@ export interface AddHandlerCall {
 interface Registration {
   readonly declared: readonly DeclaredPattern[];
   pending: readonly DeclaredPattern[];
-}
-
-/** The schemas of a handler's contract. */
-function listSchemas(options: Extras): unknown[] {
-  const events = options[contractKey] as ContractRules | undefined;
-  if (events === undefined) return [(options[requestRulesKey] as RequestRules | undefined)?.schemas.request];
-  return events.subjects.map((subject) => events.getVersions(subject).at(-1)?.schema);
 }
 
 function getParent(target: object): object | null {

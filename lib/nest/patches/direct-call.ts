@@ -1,8 +1,7 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
-import { anyClass } from '../../core/payload/converted-payloads.js';
 import { transactionParameter } from '../stan-context.js';
-import { getPipedClass } from './pipe-errors.js';
+import { mayConvert } from './pipe-errors.js';
 
 /**
  * Returns a function that calls a handler's method without Nest's promises. Only a handler with no guard, pipe,
@@ -18,13 +17,9 @@ export function getPayloadParameters(handler: MessageHandler): readonly PayloadP
   return (handler as RecordedHandler)[recordKey]?.payloads ?? [];
 }
 
-/** The classes whose instances a ValidationPipe may convert for a handler; any if that is unknown, as with request scope. */
-export function getPipedClasses(handler: MessageHandler): readonly object[] {
-  return (handler.next === undefined ? (handler as RecordedHandler)[recordKey]?.pipedClasses : undefined) ?? [anyClass];
-}
-
+/** Whether a ValidationPipe may convert a handler's payload. True if its pipes are unknown, as with request scope. */
 export function isPiped(handler: MessageHandler): boolean {
-  return getPipedClasses(handler).length > 0;
+  return handler.next !== undefined || (handler as RecordedHandler)[recordKey]?.isPiped !== false;
 }
 
 /** Whether a handler's method is known to get nothing but the payload, so that it cannot reach its context. */
@@ -70,7 +65,7 @@ export class CallRecorder {
         this.latest = {
           directCall: isWrapped ? undefined : createDirectCall(parts, call),
           payloads: listPayloads(parts),
-          pipedClasses: listPipedClasses(parts),
+          isPiped: hasConvertingPipe(parts),
           takesOnlyPayload: parts.params?.every(({ type }) => type === payloadType) === true,
         };
         return call;
@@ -111,13 +106,12 @@ function listPayloads({ params = [], pipes = [] }: CallParts): PayloadParameter[
     .map(({ metatype, pipes: own }) => ({ metatype, pipes: [...pipes, ...own] }));
 }
 
-function listPipedClasses({ params, pipes = [] }: CallParts): object[] | undefined {
-  return params?.flatMap(({ type, data, metatype, pipes: own }) => {
+function hasConvertingPipe({ params, pipes = [] }: CallParts): boolean | undefined {
+  return params?.some(({ type, data, metatype, pipes: own }) => {
     const isCustom = typeof type === 'string' && data !== transactionParameter;
-    if (type !== payloadType && !isCustom) return [];
-    const classes = [...pipes, ...own].flatMap((pipe) => getPipedClass(pipe, metatype, isCustom) ?? []);
-    // The parameter may be a part of a payload, whose own class is unknown.
-    return classes.length > 0 && (isCustom || data !== undefined) ? [...classes, anyClass] : classes;
+    return (
+      (type === payloadType || isCustom) && [...pipes, ...own].some((pipe) => mayConvert(pipe, metatype, isCustom))
+    );
   });
 }
 
@@ -145,7 +139,7 @@ interface RecordedHandler {
 interface CallRecord {
   readonly directCall: HandlerCall | undefined;
   readonly payloads: readonly PayloadParameter[];
-  readonly pipedClasses: readonly object[] | undefined;
+  readonly isPiped: boolean | undefined;
   readonly takesOnlyPayload: boolean;
 }
 

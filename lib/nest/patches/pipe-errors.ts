@@ -44,16 +44,14 @@ export function getThrowingPipe(error: unknown): PipeKind | undefined {
   return isObject(error) ? thrownBy.get(error) : undefined;
 }
 
-/** The class to which `pipe` converts a parameter of this type, if it is a ValidationPipe. */
-export function getPipedClass(pipe: object, metatype: unknown, isCustom: boolean): object | undefined {
-  if (!isValidationPipe(pipe)) return undefined;
-  const type = (pipe as Pipe).expectedType ?? metatype;
-  if (typeof type !== 'function' || type === Object) return undefined;
+/** Whether `pipe` is a ValidationPipe that may convert a parameter of this type. */
+export function mayConvert(pipe: Partial<Pipe>, metatype: unknown, isCustom: boolean): boolean {
+  if (!isValidationPipe(pipe)) return false;
+  const type = pipe.expectedType ?? metatype;
+  if (typeof type !== 'function' || type === Object) return false;
   // A pipe that the app has written itself may have another `toValidate()`.
-  if (!('isTransformEnabled' in pipe) || overrides(pipe, 'transform') || overrides(pipe, 'toValidate')) return type;
-  return (pipe as Pipe).toValidate?.({ metatype: type, type: isCustom ? 'custom' : 'body' }) === false
-    ? undefined
-    : type;
+  if (!('isTransformEnabled' in pipe) || overrides(pipe, 'transform') || overrides(pipe, 'toValidate')) return true;
+  return pipe.toValidate?.({ metatype: type, type: isCustom ? 'custom' : 'body' }) !== false;
 }
 
 type PipeKind = 'validation' | 'other';

@@ -9,17 +9,14 @@ import { Allow, IsInt, IsOptional, ValidateNested } from 'class-validator';
 import { ObjectId } from 'mongodb';
 import { defineEvents, defineRequests, StanEventPattern } from 'nestjs-stan';
 import { of } from 'rxjs';
-import { beforeEach, describe, expect, it } from 'vitest';
-import { anyClass, pipedClasses } from '../../../../lib/core/payload/converted-payloads.js';
+import { describe, expect, it } from 'vitest';
+
 import { startFakeApp } from '../../../support/fake-app.js';
 import { HiddenId, startPipedHandler } from '../../../support/piped-handler.js';
 import { latch, nextTurn } from '../../../support/wait.js';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc');
-
-// The handlers of an earlier test in this worker may have added them.
-beforeEach(() => [anyClass, Cents].forEach((type) => pipedClasses.delete(type)));
 
 const toCents = Transform(({ value }) => Math.round(value * 100));
 const transforming = (options = {}) => [new ValidationPipe({ transform: true, ...options })];
@@ -245,8 +242,7 @@ describe('a payload that the app keeps', () => {
     await startPipedHandler(Cents, { pipes: transforming() });
     const rules = defineRequests({ pay: { reply: Cents } }).rules.get('pay');
     expect(await holdsInput((input) => defineEvents({ paid: Cents }).read('paid', input))).toBe(false);
-    // As after the start of a request-scoped handler.
-    pipedClasses.add(anyClass);
+
     expect(await holdsInput((input) => rules.check('reply', input))).toBe(false);
   });
 });
@@ -283,6 +279,30 @@ describe('a ValidationPipe does not convert again', () => {
     expect(await receive({ body: { amount: 19.99 } })).toEqual({ amount: 1999 });
   });
 
+  it.each([
+    ["the handler's own class", Cents],
+    ['a subclass', class extends Cents {}],
+  ])('a reply of %s that an interceptor swaps in', async (_, reply) => {
+    const rules = defineRequests({ price: { reply } }).rules.get('price');
+    const intercept = async (context, next) => (
+      (context.getArgs()[0] = await rules.check('reply', { amount: 19.99 })),
+      next.handle()
+    );
+    const { receive } = await startPipedHandler(Cents, { pipes: transforming(), interceptor: { intercept } });
+    expect(await receive({ amount: 1 })).toEqual({ amount: 1999 });
+  });
+
+  it('unless a second conversion keeps the values of such a result', async () => {
+    class Row extends Counted {
+      @Transform(({ obj }) => (obj.tags.sort(), obj.tags)) @Allow() tags!: string[];
+      @Transform(({ obj }) => new HiddenId(obj.id)) @Allow() id!: unknown;
+    }
+    const row = await defineEvents({ row: Row }).read('row', { count: '4', tags: ['b', 'a'], id: 'a1' });
+    const intercept = (context, next) => ((context.getArgs()[0] = row), next.handle());
+    const { receive } = await startPipedHandler(Counted, { type: Row, pipes: implicit(), interceptor: { intercept } });
+    expect(JSON.stringify(await receive({}))).toBe('{"count":4,"tags":["a","b"],"id":"a1"}');
+  });
+
   it('if the app has written the pipe itself, with its own toValidate()', async () => {
     class OwnPipe {
       readonly exceptionFactory = Error;
@@ -306,7 +326,6 @@ describe('a ValidationPipe does not convert again', () => {
     ['for a request-scoped controller', Scope.REQUEST, Price, undefined],
     ['for a nested class', Scope.DEFAULT, Offer, 'tax'],
   ])('the result of read() in a deserializer, %s', async (_, scope, schema, property) => {
-    pipedClasses.delete(Price);
     const received = latch<Price>();
     @Controller({ scope })
     class Payments {
@@ -395,6 +414,12 @@ describe('the warning about a value that a pipe has changed', () => {
     @IsOptional() @Transform(({ value }) => value ?? new Date()) at = undefined;
     @IsOptional() @Transform(({ value }) => value ?? { toJSON: () => '0' }) discount = undefined;
   }
+  class Anonymous {
+    @IsOptional() author = undefined;
+  }
+  class Signed {
+    @Transform(({ value }) => value ?? system) author: unknown;
+  }
   class Generated {
     @Expose() @Transform(() => randomUUID()) @Allow() id!: string;
   }
@@ -419,6 +444,7 @@ describe('the warning about a value that a pipe has changed', () => {
 
   it.each([
     ['defaults of absent properties', Defaults, {}, { pipes: transforming() }],
+    ['a constant id from the class of the parameter', Anonymous, {}, { type: Signed, pipes: transforming() }],
     ['a generated id', Generated, {}, { pipes: transforming() }],
     ['an invalid date', Dated, { at: '' }, { pipes: transforming() }],
     ['an implicit conversion', Counted, { count: '4' }, { pipes: implicit() }],
