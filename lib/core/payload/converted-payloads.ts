@@ -27,7 +27,7 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
 export function findChangedProperties(value: unknown, result: unknown): string[] {
   const conversion = conversions.get(value as object);
   try {
-    if (conversion?.input === undefined || value === result || containsPromise(value)) return [];
+    if (conversion?.input === undefined || value === result || [value, result].some(containsPromise)) return [];
     const { convert, input, repeat } = conversion;
     const repeated: { once?: unknown; twice?: unknown } = {};
     const convertTwice = (): unknown => convert((result as object).constructor as PayloadClass, repeat());

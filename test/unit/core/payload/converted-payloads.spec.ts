@@ -406,6 +406,20 @@ describe('the warning about a value that a pipe has changed', () => {
     expect(pipeWarnings()).toEqual([expect.stringContaining('expectedType')]);
   });
 
+  it('starts no async transform of the class of the parameter', async () => {
+    let calls = 0;
+    class Note {
+      @IsOptional() author = undefined;
+      @Allow() user: unknown;
+    }
+    class OwnNote {
+      @Transform(({ value }) => new ObjectId(value)) author: unknown;
+      @Transform(async () => (calls += 1)) user: unknown;
+    }
+    await (await startPipedHandler(Note, { type: OwnNote, pipes: transforming() })).receive({ user: 7 });
+    expect(calls).toBe(1);
+  });
+
   const system = new ObjectId('a'.repeat(24));
   class Defaults {
     @IsOptional() @Transform(({ value }) => value ?? system) author = undefined;
