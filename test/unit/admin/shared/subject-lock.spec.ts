@@ -5,9 +5,11 @@ import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-a
 beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'] }));
 afterEach(() => void vi.useRealTimers());
 
+const created = '2027-01-01T00:00:00Z';
+
 function createLease() {
-  const [create, pull, warn] = [vi.fn(async () => undefined), vi.fn(async () => true), vi.fn()];
-  const lease = new Lease({ purpose: 'dead-letters', subject: 'dead', owner: 'ada', warn }, create, pull);
+  const [create, pull, warn] = [vi.fn(async () => created), vi.fn(async () => true), vi.fn()];
+  const lease = new Lease({ purpose: 'dead-letters', subject: 'dead', owner: 'ada', warn }, created, create, pull);
   const renewAfter = (ms: number) => (vi.setSystemTime(Date.now() + ms), lease.renew());
   return { lease, create, pull, warn, renewAfter };
 }
@@ -26,6 +28,14 @@ describe('the lease of a lock on JetStream', () => {
     expect(lease.mayBeLost).toBe(true);
     await lease.retake();
     expect(lease.mayBeLost).toBe(false);
+  });
+
+  it('tells a lock that had expired from one that the server has kept', async () => {
+    const { lease, create } = createLease();
+    expect(await lease.retake()).toBe(true);
+    create.mockResolvedValue('2027-01-01T00:00:16Z');
+    expect(await lease.retake()).toBe(false);
+    expect(await lease.retake()).toBe(true);
   });
 
   it('is not renewed while a rival has the lock, and is renewed at once when it is taken again', async () => {
