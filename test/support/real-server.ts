@@ -117,6 +117,11 @@ export async function startRealServer(options: RealServerOptions = {}): Promise<
   return server;
 }
 
+/** SIGKILL can cut a write at a page boundary, and by default the server then refuses to open its store. */
+export function fileStoreFlags(folder: string): string[] {
+  return ['-st', 'FILE', '--dir', join(folder, 'store'), '--file_truncate_bad_eof'];
+}
+
 const running = new Set<RealServer>();
 process.on('exit', () => {
   for (const server of running) server.killNow();
@@ -322,7 +327,7 @@ export class RealServer {
     const flags = ['-a', '127.0.0.1', '-p', String(this.clientPort), '-m', String(this.monitoringPort)];
     flags.push('-cid', this.clusterId);
     if (this.database) flags.push(...this.database.flags);
-    else if (store === 'file') flags.push('-st', 'FILE', '--dir', join(this.folder, 'store'));
+    else if (store === 'file') flags.push(...fileStoreFlags(this.folder));
     if (!args.includes('-mc')) flags.push('-mc', '0');
     if (heartbeat.interval) flags.push('-hbi', heartbeat.interval);
     if (heartbeat.timeout) flags.push('-hbt', heartbeat.timeout);
