@@ -117,11 +117,6 @@ export async function startRealServer(options: RealServerOptions = {}): Promise<
   return server;
 }
 
-/** SIGKILL can cut a write at a page boundary, and by default the server then refuses to open its store. */
-export function fileStoreFlags(folder: string): string[] {
-  return ['-st', 'FILE', '--dir', join(folder, 'store'), '--file_truncate_bad_eof'];
-}
-
 const running = new Set<RealServer>();
 process.on('exit', () => {
   for (const server of running) server.killNow();
@@ -190,14 +185,17 @@ export class RealServer {
   async start(): Promise<void> {
     await this.makeDatabase();
     const isFirstStart = this.generation === 0 && this.options.port === undefined;
+    let repairFlags: readonly string[] = [];
     for (let attempt = 1; ; attempt += 1) {
-      this.spawn();
+      this.spawn(repairFlags);
       const outcome = await this.cameUp();
       if (outcome === 'ready') return;
       await this.kill();
-      if (outcome !== 'port in use' || attempt === 20)
-        throw new Error(`the server did not start\n${this.describeLog()}`);
+      if (outcome === 'failed' || attempt === 20) throw new Error(`the server did not start\n${this.describeLog()}`);
       reportStartRetry(binaries[this.kind].name, outcome);
+      // SIGKILL can cut a write at a page boundary. The server rejects this flag on two starts in a row.
+      repairFlags = outcome === 'store cut short' ? ['--file_truncate_bad_eof'] : [];
+      if (outcome !== 'port in use') continue;
       if (isFirstStart) this.clientPort = await freePort();
       this.monitoringPort = await freePort();
     }
@@ -298,9 +296,9 @@ export class RealServer {
     );
   }
 
-  private spawn(): void {
+  private spawn(extraFlags: readonly string[]): void {
     this.generation += 1;
-    const child = spawn(this.binary, this.flags(), { stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(this.binary, [...this.flags(), ...extraFlags], { stdio: ['ignore', 'pipe', 'pipe'] });
     this.lines.push(`--- process ${this.generation}, pid ${child.pid ?? 0}`);
     this.child = child;
     running.add(this);
@@ -327,7 +325,7 @@ export class RealServer {
     const flags = ['-a', '127.0.0.1', '-p', String(this.clientPort), '-m', String(this.monitoringPort)];
     flags.push('-cid', this.clusterId);
     if (this.database) flags.push(...this.database.flags);
-    else if (store === 'file') flags.push(...fileStoreFlags(this.folder));
+    else if (store === 'file') flags.push('-st', 'FILE', '--dir', join(this.folder, 'store'));
     if (!args.includes('-mc')) flags.push('-mc', '0');
     if (heartbeat.interval) flags.push('-hbi', heartbeat.interval);
     if (heartbeat.timeout) flags.push('-hbt', heartbeat.timeout);
@@ -342,7 +340,7 @@ export class RealServer {
     return [...ports, '-js', '-sd', join(this.folder, 'store'), ...args];
   }
 
-  private async cameUp(): Promise<'ready' | 'port in use' | 'failed'> {
+  private async cameUp(): Promise<'ready' | 'port in use' | 'store cut short' | 'failed'> {
     const from = this.lines.length - 1;
     const said = (text: string) => this.lines.slice(from).some((line) => line.includes(text));
     try {
@@ -350,7 +348,8 @@ export class RealServer {
         () => {
           if (said('address already in use')) return 'port in use';
           if (said(this.options.readyWhen ?? binaries[this.kind].readyWhen)) return 'ready';
-          return this.isRunning() ? false : 'failed';
+          if (this.isRunning()) return false;
+          return this.kind === 'stan' && said('unexpected EOF') ? 'store cut short' : 'failed';
         },
         { what: 'the server to be ready', timeoutMs: 20_000, intervalMs: 5 },
       );

@@ -8,7 +8,7 @@ import { freePort } from './free-port.js';
 import { fresh } from './fresh.js';
 import { ServerDatabase, sqlStoreUrl } from './postgres/server-database.js';
 import type { RealServer, RealServerOptions } from './real-server.js';
-import { fileStoreFlags, startRealServer } from './real-server.js';
+import { startRealServer } from './real-server.js';
 import { startTcpProxy } from './tcp-proxy.js';
 import type { TcpProxy } from './tcp-proxy.js';
 import { eventually } from './wait.js';
@@ -144,7 +144,7 @@ async function startFaultToleranceGroup({ heartbeat, args = [], takeLine }: Topo
 /** The flags of one store for two servers. */
 async function sharedStore(folder: string): Promise<readonly string[]> {
   const url = sqlStoreUrl();
-  if (url === undefined) return fileStoreFlags(folder);
+  if (url === undefined) return ['-st', 'FILE', '--dir', join(folder, 'store')];
   const database = await ServerDatabase.create(url);
   cleanUpAfterTest(() => database.drop());
   return database.flags;
