@@ -4,6 +4,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Controller, createParamDecorator, Scope, ValidationPipe } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
+import { Decimal } from '@prisma/client/runtime/client';
 import { Expose, plainToClass, Transform, Type } from 'class-transformer';
 import { Allow, IsInt, IsOptional, ValidateNested } from 'class-validator';
 import { ObjectId } from 'mongodb';
@@ -397,6 +398,19 @@ describe('the warning about a value that a pipe has changed', () => {
     const { receive, pipeWarnings } = await startPipedHandler(Ticket, { pipes: transforming() });
     await receive({});
     expect(pipeWarnings()).toEqual([expect.stringContaining('"assigneeId"')]);
+  });
+
+  it.each([
+    ['does not name a Decimal that the pipe has only rebuilt', 1, []],
+    ['names a Decimal whose value has changed', 100, [expect.stringContaining('"price"')]],
+  ])('%s', async (_, factor, warnings) => {
+    class Product {
+      @Type(() => String) @Transform(({ value }) => new Decimal(value).times(factor)) @Allow() price: unknown;
+    }
+    const setUp = { type: class extends Product {}, pipes: transforming() };
+    const { receive, pipeWarnings } = await startPipedHandler(Product, setUp);
+    expect(String((await receive({ price: '2' })).price)).toBe(String(2 * factor * factor));
+    expect(pipeWarnings()).toEqual(warnings);
   });
 
   it('does not advise Readonly for a pipe with expectedType', async () => {
