@@ -22,7 +22,8 @@ export async function firstWhere(
   { stream, subject, from, to }: EventRange,
   isWanted: (event: FoundEvent) => boolean,
 ): Promise<number> {
-  let [next, end] = [from, to + 1];
+  // A stream that has never held an event reports 0 as its first sequence, and no consumer can start there.
+  let [next, end] = [Math.max(1, from), to + 1];
   while (next < end) {
     const middle = Math.floor((next + end) / 2);
     const event = await getNextEvent(api, stream, subject, middle);

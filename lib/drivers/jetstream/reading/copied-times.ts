@@ -29,6 +29,6 @@ export async function startInCopy(
   const search = (from: number, to: number): Promise<number> =>
     firstWhere(api, { stream: name, subject, from, to }, ({ storedAtMs }) => storedAtMs >= startAt.time.getTime());
   // The copied events and the later ones are searched separately, since their times come from different clocks.
-  const next = await search(Math.max(1, state.first_seq), copiedTo);
+  const next = await search(state.first_seq, copiedTo);
   return { sequence: next <= copiedTo ? next : await search(next, state.last_seq) };
 }

@@ -142,6 +142,13 @@ it('a new process gets the events stored after a truncation if the durable has n
   expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 46 });
 });
 
+it('a durable is replaced at sequence 1 if its stream has never held an event, as on an empty leader', async () => {
+  const consumer = toConsumer(20, { delivered: { stream_seq: 20, consumer_seq: 20, last_active: at(20) } });
+  const { server, followed, find } = await follow(consumer, { isBound: false });
+  Object.assign(server, { stream: toStream(0, { state: { first_seq: 0, last_seq: 0 } }), getTime: () => undefined });
+  expect((await followed.findStart(await find())).startAt).toEqual({ sequence: 1 });
+});
+
 describe('a durable whose start sequence is beyond the end after an empty disk', () => {
   async function start(consumerStage?: string, streamStage?: string, ackFloor = 99) {
     const metadata = { 'nestjs-stan.client': 'mail-0', 'nestjs-stan.stage': consumerStage };
