@@ -4,7 +4,7 @@ import { Transform } from 'class-transformer';
 import { IsInt } from 'class-validator';
 import { defineRequests } from 'nestjs-stan';
 import { expect, it } from 'vitest';
-import { findChangedProperties } from '../../lib/core/payload/converted-payloads.js';
+import { findChangedProperties } from '../../lib/core/payload/payload-changes.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { createController } from '../support/piped-handler.js';

@@ -1,0 +1,61 @@
+import { containsPromise, getField, hasFields, isEqual, keepsAllValues, keepsStableValues } from './compare-values.js';
+import { getConversion } from './converted-payloads.js';
+import type { PayloadClass } from './schemas.js';
+
+/**
+ * The trial decides whether a ValidationPipe may convert an instance that a contract has already converted. A second
+ * conversion would turn euros into cents twice, but apps also rely on the pipe's own conversion and validation. So it is
+ * tried on another instance, and the pipe is skipped only if that throws or changes a value.
+ */
+export function changesIfConvertedAgain(value: unknown, type: unknown): boolean {
+  const conversion = getConversion(value);
+  if (conversion === undefined || typeof type !== 'function' || type === Object || !(value instanceof type))
+    return false;
+  const saved: SavedFields = new Map();
+  try {
+    if (containsPromise(value)) return false;
+    // A conversion may change its input, so it gets another instance. A copy would lack private fields.
+    const standIn = alignFields(conversion.rerun(), value, saved);
+    const result = conversion.convert(type as PayloadClass, standIn);
+    // `type` may be a base class, and that alone changes no value.
+    Reflect.setPrototypeOf(result, Reflect.getPrototypeOf(value));
+    // The first check spares most payloads another run of their transforms.
+    return !keepsAllValues(value, result) && !keepsStableValues(value, result, conversion.rerun());
+  } catch {
+    return true;
+  } finally {
+    for (const [target, descriptors] of saved) restoreFields(target, descriptors);
+  }
+}
+
+/** The original properties of each object that the trial has changed. */
+type SavedFields = Map<object, PropertyDescriptorMap>;
+
+/**
+ * Gives `target` the fields of `source`, from which the contract has stripped those without a validator. A `@Transform`
+ * may have returned `target` from the app's own data, so its properties are saved first.
+ */
+function alignFields(target: unknown, source: unknown, saved: SavedFields): unknown {
+  if (target === source || !hasFields(target) || !hasFields(source)) return source;
+  for (const [name, field] of Object.entries(target)) {
+    const isStripped = !Object.hasOwn(source, name);
+    const value = isStripped ? undefined : alignFields(field, getField(source, name), saved);
+    if ((!isStripped && isEqual(value, field)) || !Object.isExtensible(target)) continue;
+    if (!saved.has(target)) saved.set(target, Object.getOwnPropertyDescriptors(target));
+    if (isStripped) Reflect.deleteProperty(target, name);
+    else Reflect.defineProperty(target, name, { value });
+  }
+  return target;
+}
+
+function restoreFields(target: object, descriptors: PropertyDescriptorMap): void {
+  try {
+    // If the object rejects writes, this throws before anything is deleted.
+    Object.defineProperties(target, descriptors);
+    // Defining the properties anew restores their order.
+    for (const name of Object.keys(target)) Reflect.deleteProperty(target, name);
+    Object.defineProperties(target, descriptors);
+  } catch {
+    // A read-only Proxy, which has also rejected the change.
+  }
+}
