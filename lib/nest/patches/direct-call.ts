@@ -1,7 +1,7 @@
 import type { MessageHandler } from '@nestjs/microservices';
 
 import { transactionParameter } from '../stan-context.js';
-import { mayConvert } from './pipe-errors.js';
+import { mayConvert } from './validation-pipe.js';
 
 /**
  * Returns a function that calls a handler's method without Nest's promises. Only a handler with no guard, pipe,

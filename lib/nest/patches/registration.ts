@@ -11,7 +11,7 @@ import { getServer, warnsOfLateGlobals } from './nest-versions.js';
 import { patchMethod } from './patch-method.js';
 import type { PatchName } from './patch-table.js';
 import { patchDefineMetadata } from './pattern-tracking.js';
-import { patchPipes } from './pipe-errors.js';
+import { patchPipes } from './pipes.js';
 import { patchShutdownOrder } from './shutdown-order.js';
 import type { ShutdownHooks } from './shutdown-order.js';
 import { patchTransportStarts } from './transport-starts.js';
