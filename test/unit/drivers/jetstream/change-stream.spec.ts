@@ -210,6 +210,7 @@ describe('the warning that new replicas may lack older events', () => {
     await advance(3_600_000);
     expect([results, warnings]).toEqual([[config], [warning]]);
     expect(warnings[0]).toMatch(/first_seq.*stop the publishers.*"a" is the leader.*--replicas=1".*--replicas=5"$/);
+    expect(warnings[0]).toMatch(/first_ts.*repeat.*--replicas=1".*wait until "nats stream info orders".*--replicas=5"/);
   });
 
   it.each([
