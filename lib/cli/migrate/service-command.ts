@@ -43,6 +43,7 @@ export async function runService(name: string | undefined, flags: ServiceFlags, 
     if (failure === undefined) printLine(io.stdout, `${channel} is open for ${takes}`);
   printLine(io.stdout, closedChannelsNotice);
   printLine(io.stdout, 'delivery counts are not carried over: they restart on JetStream');
+  printLine(io.stdout, describeOtherGroups('migrate service'));
   printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with driver: jetstream()`);
 }
 
@@ -56,7 +57,13 @@ export async function runBack(name: string | undefined, flags: BackFlags, io: Cl
   print(moved, flags, io);
   for (const line of await describeOpenDeadLetters(moved, splitFlags(flags).jetStreamFlags, io))
     printLine(flags.json === true ? io.stderr : io.stdout, line);
-  if (flags.json !== true) printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with STAN, as before`);
+  if (flags.json === true) return;
+  printLine(io.stdout, describeOtherGroups('migrate back'));
+  printLine(io.stdout, `next: start ${name ?? String(flags.clientId)} with STAN, as before`);
+}
+
+function describeOtherGroups(command: string): string {
+  return `if the service has other queue groups, run "${command}" for each first; "migrate status" lists them`;
 }
 
 /** Shows one progress bar for all durables of the service. */
