@@ -1,4 +1,5 @@
-import { IsInt, IsOptional, IsUUID, Max, Min, ValidateIf } from 'class-validator';
+import { IsInt, IsOptional, Max, Min, ValidateIf } from 'class-validator';
+import { Uuid } from '../service/validate-requests.js';
 
 /** The longest time for which an unpaid order reserves its ticket, and the default. */
 export const maxPaymentSeconds = 900;
@@ -7,10 +8,10 @@ export const maxPaymentSeconds = 900;
 export class PlaceOrder {
   /** Lets the caller repeat the request safely: the same id makes only one order. */
   @IsOptional()
-  @IsUUID()
+  @Uuid()
   readonly id?: string;
 
-  @IsUUID()
+  @Uuid()
   readonly ticketId!: string;
 
   @ValidateIf((_, value) => value !== undefined)

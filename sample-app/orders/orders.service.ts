@@ -55,9 +55,9 @@ export class OrdersService {
       if (order.payment === 'paid') return order;
       const paid: Order = { ...order, payment: 'paid' };
       await this.orders.update(transaction, paid);
-      await this.outbox.cancel(transaction, 'order:expired', id);
+      await this.outbox.cancel(transaction, 'order:expired', order.id);
       const { version, ticketId, price } = paid;
-      await this.outbox.add(transaction, 'order:paid', { id, version, ticketId, price });
+      await this.outbox.add(transaction, 'order:paid', { id: order.id, version, ticketId, price });
       return paid;
     });
   }
@@ -67,7 +67,7 @@ export class OrdersService {
     return this.database.transaction(async (transaction) => {
       const order = await this.locked(transaction, id);
       if (order.status === 'cancelled') return order;
-      await this.outbox.cancel(transaction, 'order:expired', id);
+      await this.outbox.cancel(transaction, 'order:expired', order.id);
       return this.release(transaction, order);
     });
   }

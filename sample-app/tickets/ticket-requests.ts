@@ -1,4 +1,5 @@
-import { IsInt, IsNumber, IsOptional, IsString, IsUUID, Length, Matches, Max, Min } from 'class-validator';
+import { IsInt, IsNumber, IsOptional, IsString, Length, Matches, Max, Min } from 'class-validator';
+import { Uuid } from '../service/validate-requests.js';
 
 /** The largest value that the column can store. */
 const highestPrice = 9_999_999_999.99;
@@ -9,7 +10,7 @@ const storableText = /^[^\0\p{Cs}]*$/u;
 export class CreateTicket {
   /** Lets the caller repeat the request safely: the same id makes only one ticket. */
   @IsOptional()
-  @IsUUID()
+  @Uuid()
   readonly id?: string;
 
   @IsString()

@@ -65,6 +65,21 @@ export function countingSuite(row: BrokerRow, postgres: TestPostgres): void {
     expect(await ticket(ticketId)).toMatchObject({ orderId: order.id, version: 1 });
   });
 
+  it('applies every event of a ticket and an order whose ids were sent in upper case', async () => {
+    const [ticketId, id] = [randomUUID().toUpperCase(), randomUUID().toUpperCase()];
+    await shop.ask('tickets', 'POST', '/tickets', { id: ticketId, title: 'Concert', price: 20 });
+    await eventually(async () => expect((await shop.ask('orders', 'GET', '/ticket-copies')).body).toHaveLength(1));
+    const place = () => shop.ask('orders', 'POST', '/orders', { id, ticketId });
+    const [first, repeated] = [await place(), await place()];
+    await shop.ask('orders', 'DELETE', `/orders/${id}`);
+
+    await eventually(
+      async () => expect((await shop.ask('orders', 'GET', '/ticket-copies')).body).toMatchObject([{ version: 2 }]),
+      { timeoutMs: 60_000 },
+    );
+    expect(repeated).toEqual(first);
+  });
+
   it('prints one line for an early event, and no error', async () => {
     const id = await newTicket();
     await comesTo('ticket:created', 1, ['counted']);
