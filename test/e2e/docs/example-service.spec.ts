@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NestFactory } from '@nestjs/core';
+import { DataSource } from 'typeorm';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
 import { StanHealthIndicator, startService } from 'nestjs-stan';
@@ -71,6 +72,34 @@ describe('docs/start/example-service.md', () => {
     await harness.emit('payment:received', { orderId: unpaid, amount: 20, paidAt }, { id: unpaid });
     expect((await harness.emitted('payment:refused')).data).toEqual({ orderId: unpaid, amount: 20 });
   });
+
+  it.for([
+    { early: [1], late: [], paid: 1, expired: true },
+    { early: [], late: [1], paid: 1, expired: true },
+    { early: [15, 5], late: [], paid: 20, expired: false },
+    { early: [15], late: [5], paid: 20, expired: false },
+    { early: [20, -20], late: [], paid: 20, expired: false },
+  ])(
+    'an order of 20 has expired: $expired if timely payments of $early arrive before its expiry and $late after it',
+    async ({ early, late, ...expected }) => {
+      const { AppModule } = await import(join(folder, 'app.module.ts'));
+      const { Order, OrdersController } = await import(join(folder, 'orders.controller.ts'));
+      const harness = await StanTestHarness.start({ module: AppModule, timeoutMs: 30_000 });
+      cleanUpAfterTest(() => harness.close());
+      const { id } = await harness.get(OrdersController).create(20);
+      const paidAt = new Date();
+      const pay = async (amount) => {
+        await harness.emit('payment:received', { orderId: id, amount, paidAt }, { id: `${id}/${amount}` });
+        await harness.acked('payment:received', (payment) => payment.amount === amount);
+      };
+      for (const amount of early) await pay(amount);
+      await harness.advance('16m');
+      await harness.settle();
+      for (const amount of late) await pay(amount);
+
+      expect(await harness.get(DataSource).manager.findOneBy(Order, { id })).toMatchObject(expected);
+    },
+  );
 
   it('shows how to copy the tarball into the image if, and only if, the README installs from one', async () => {
     const { name } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
