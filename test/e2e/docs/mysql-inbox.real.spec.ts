@@ -54,6 +54,18 @@ describe.skipIf(mysql === undefined)(`${path} (${reason})`, async () => {
     expect(await readPaid()).toEqual([1_000, 0]);
   });
 
+  it.for([[null], [19.5]])('dead-letters a payment of %s, and books the corrected event', async ([amount]) => {
+    const harness = await StanTestHarness.start({ module: AppModule, timeoutMs: 60_000 });
+    cleanUpAfterTest(() => harness.close());
+    for (const [index, value] of [amount, 1_950].entries()) {
+      await harness.emit('payment:received', { orderId: 'A', amount: value }, { id: `corrected-${amount}` });
+      await harness.acked('payment:received', undefined, { times: index + 1 });
+    }
+
+    expect(await readPaid()).toEqual([1_950, 0]);
+    expect(harness.facts('emitted', 'orders:dead')).toHaveLength(1);
+  });
+
   it.for(['COMMIT', 'ROLLBACK', 'TRUNCATE stan_inbox'])('refuses a %s in the transaction', async (statement) => {
     const work = async (tx) => {
       await add(tx);

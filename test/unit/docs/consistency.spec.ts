@@ -2,9 +2,19 @@
 import pg from 'pg';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
+import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { latch } from '../../support/wait.js';
-import { createService, describePages, importCode, isRunBy, mockFetch, startModule } from './examples.js';
+import {
+  createService,
+  describePages,
+  importCode,
+  isRunBy,
+  itEscapesIds,
+  itRejects,
+  mockFetch,
+  startModule,
+} from './examples.js';
 
 const postgres = usePostgres();
 let pool;
@@ -18,7 +28,7 @@ beforeAll(async () => {
   vi.stubEnv('DATABASE_URL', url);
   pool = new pg.Pool({ connectionString: url });
   await query(`
-    CREATE TABLE orders (id text PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, paid int NOT NULL DEFAULT 0);
+    CREATE TABLE orders (id text PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, paid int DEFAULT 0);
     CREATE TABLE ticket_copies (id text PRIMARY KEY, price int NOT NULL);
     CREATE TABLE views (page text NOT NULL);
   `);
@@ -45,6 +55,42 @@ describePages('docs/consistency', {
       await harness.acked('payment:received', (_, { sequence }) => sequence === 2);
 
       expect(await query(`SELECT paid FROM orders WHERE id = 'late'`)).toEqual([{ paid: 20 }]);
+    });
+
+    it.for([[undefined], [null]])('dead-letters a payment of %s, and keeps a nullable balance', async ([amount]) => {
+      const orderId = `order-${amount}`;
+      await query(`INSERT INTO orders VALUES ('${orderId}', 20)`);
+      const harness = await startModule((await importCode(inbox)).AppModule);
+      await harness.emit('payment:received', { orderId, amount }, { id: orderId });
+      await harness.acked('payment:received');
+
+      expect(await query(`SELECT paid FROM orders WHERE id = '${orderId}'`)).toEqual([{ paid: 20 }]);
+      await harness.emitted('orders:dead');
+    });
+
+    it("imports each ticket's highest version before the first start, for a handler's own queue group", async () => {
+      cleanUpAfterTest(() => query('DROP TABLE my_inbox; TRUNCATE ticket_copies'));
+      await query(`
+        DROP SCHEMA IF EXISTS nestjs_stan CASCADE;
+        CREATE TABLE my_inbox AS SELECT 'old' AS ticket_id, generate_series(0, 4) AS version;
+      `);
+      await query(PostgresEventStore.migrationSql());
+      await query(blocks('sql')[1].replace("'orders'", "'copies'"));
+      const { TicketsListener } = await importCode(
+        version.replaceAll('{ version }', "{ version, queueGroup: 'copies' }"),
+      );
+      const harness = await startModule({
+        module: (await importCode(inbox)).AppModule,
+        controllers: [TicketsListener],
+      });
+      for (const [index, version] of [1, 5].entries()) {
+        await harness.emit('ticket:updated', { id: 'old', version, price: 30 });
+        await harness.delivered('ticket:updated', undefined, { times: index + 1 });
+        await harness.advance('1s');
+        await harness.acked('ticket:updated', undefined, { times: index + 1 });
+      }
+
+      expect(harness.facts('handled', 'ticket:updated').map(({ data }) => data.version)).toEqual([5]);
     });
 
     it('with version, parks an early update until its ticket is created, and skips a stale event', async () => {
@@ -81,6 +127,9 @@ describePages('docs/consistency', {
   },
 
   'ordering.md': ({ blocks }) => {
+    itEscapesIds(blocks()[0], 'SearchIndex', 'ticket:updated');
+    itRejects(blocks()[0], 'SearchIndex', 'ticket:updated', [{ price: 1 }]);
+
     it('starts A1 and B1 at once, and A2 only when A1 has succeeded', async () => {
       const firstResponse = latch<Response>();
       const fetch = mockFetch(() => 200).mockImplementationOnce(() => firstResponse.wait());

@@ -94,6 +94,29 @@ export function mockFetch(respond) {
   return fetch;
 }
 
+/** Declares a test that the handler `name` in `code` escapes the id in the URL that it calls. */
+export function itEscapesIds(code: string, name: string, subject: string, fields = {}): void {
+  it(`${name} escapes an id with # and / in its URL`, async () => {
+    const fetch = mockFetch(() => 200);
+    const harness = await startModule(createService({ controllers: [(await importCode(code))[name]] }));
+    await harness.emit(subject, { id: 'INV#17/1', ...fields });
+    await harness.acked(subject);
+    expect(new URL(fetch.mock.calls[0][0]).pathname.split('/')).toContain('INV%2317%2F1');
+  });
+}
+
+/** Declares a test for each payload: the handler `name` in `code` dead-letters it, and calls no URL. */
+export function itRejects(code: string, name: string, subject: string, payloads: object[]): void {
+  it.for(payloads)(`${name} dead-letters %j without a call`, async (payload) => {
+    const fetch = mockFetch(() => 200);
+    const harness = await startModule(createService({ controllers: [(await importCode(code))[name]] }));
+    await harness.emit(subject, payload);
+    await harness.acked(subject);
+    expect(harness.facts('emitted', 'orders:dead')).toHaveLength(1);
+    expect(fetch).not.toHaveBeenCalled();
+  });
+}
+
 export function mockConsoleLog() {
   const log = vi.spyOn(console, 'log').mockImplementation(() => undefined);
   cleanUpAfterTest(() => log.mockRestore());

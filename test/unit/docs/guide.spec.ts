@@ -7,7 +7,7 @@ import { APP_FILTER } from '@nestjs/core';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { IsString } from 'class-validator';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { ClientStan, NonRetriableException, StanContext, StanEventPattern } from 'nestjs-stan';
 import { listenerFor } from '../../support/contract.js';
 import { runCommand } from '../../support/run-command.js';
@@ -16,6 +16,8 @@ import {
   createService,
   describePages,
   importCode,
+  itEscapesIds,
+  itRejects,
   mockConsoleLog,
   mockFetch,
   root,
@@ -130,6 +132,8 @@ describePages('docs/guide', {
 
   'failures.md': ({ blocks }) => {
     const [defaults, backoff, retryLater] = blocks();
+    itEscapesIds(backoff, 'Accounting', 'invoice.issued');
+    itEscapesIds(retryLater, 'Messages', 'sms.due');
 
     it('dead-letters a bad event after ten deliveries and 30 runs, while others are handled', async () => {
       const log = mockConsoleLog();
@@ -235,6 +239,14 @@ describePages('docs/guide', {
   },
 
   'long-jobs.md': ({ blocks }) => {
+    itEscapesIds(blocks()[0], 'Exports', 'export.due', { pages: 1 });
+    itRejects(
+      blocks()[0],
+      'Exports',
+      'export.due',
+      [undefined, null, 0].map((pages) => ({ id: '1', pages })),
+    );
+
     it('keeps a running job from being redelivered, and aborts it after 30 minutes', async () => {
       const fetch = mockFetch((_, { signal }) => once(signal, 'abort').then(() => signal.throwIfAborted()));
       const { Exports } = await importCode(blocks()[0]);
@@ -290,6 +302,8 @@ describePages('docs/guide', {
   },
 
   'rate-limits.md': ({ blocks }) => {
+    itEscapesIds(blocks()[0], 'Messages', 'sms.due', { customerId: 'acme' });
+
     const start = async () => {
       const { Messages } = await importCode(blocks()[0]);
       return startModule(createService({ controllers: [Messages] }), { virtualRates: true });
@@ -321,11 +335,24 @@ describePages('docs/guide', {
   },
 
   // The page's own test replaces the generated Prisma client.
-  'webhooks.md': ({ blocks }) => {
+  'webhooks.md': async ({ blocks }) => {
     const [toRetryLater] = /^export function toRetryLater.*?^}/ms.exec(
       readFileSync(join(root, 'docs/guide/failures.md'), 'utf8'),
     );
-    return importCode('class PrismaClient {}', toRetryLater, ...blocks());
+    const { WebhooksModule, PrismaService } = await importCode('class PrismaClient {}', toRetryLater, ...blocks());
+
+    it.for([{ id: '1' }, { body: {} }])('dead-letters %j without a call, and keeps the endpoint', async (fields) => {
+      const fetch = mockFetch(() => 200);
+      const endpoint = { findUniqueOrThrow: async () => ({ url: 'https://acme.example' }), update: vi.fn() };
+      const module = Test.createTestingModule({ imports: [WebhooksModule] });
+      const harness = await startModule(module.overrideProvider(PrismaService).useValue({ endpoint }));
+      await harness.emit('webhook.due', { customerId: 'acme', ...fields });
+      await harness.acked('webhook.due');
+
+      expect(harness.facts('emitted', 'hooks:dead')).toHaveLength(1);
+      expect(fetch).not.toHaveBeenCalled();
+      expect(endpoint.update).not.toHaveBeenCalled();
+    });
   },
 
   'request-reply.md': ({ blocks }) => {
@@ -361,6 +388,11 @@ describePages('docs/guide', {
       expect(Reflect.getMetadata('design:paramtypes', PaymentsListener.prototype, 'received')).toEqual([Object]);
       const payment = await billing.read('payment:received', { amount: 19.99, note: 'gift', other: 1 });
       expect(payment).toEqual({ amount: 1999, note: 'gift' });
+    });
+
+    it.for([[null], [''], [false], [[]]])('rejects the amount %j instead of converting it to 0', async ([amount]) => {
+      const { billing } = await importCode(blocks()[1]);
+      await expect(async () => billing.read('payment:received', { amount })).rejects.toThrow(/amount/);
     });
   },
 
