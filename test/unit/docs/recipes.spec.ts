@@ -5,12 +5,22 @@ import { Controller } from '@nestjs/common';
 import { MessagePattern } from '@nestjs/microservices';
 import pg from 'pg';
 import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
-import { StanModule } from 'nestjs-stan';
+import { ClientStan, NonRetriableException, StanModule } from 'nestjs-stan';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
+import { runCommand } from '../../support/run-command.js';
 import { eventually, latch } from '../../support/wait.js';
-import { createService, describePages, importCode, isRunBy, mockFetch, startModule } from './examples.js';
+import {
+  createService,
+  describePages,
+  importCode,
+  isRunBy,
+  itEscapesIds,
+  itRejects,
+  mockFetch,
+  startModule,
+} from './examples.js';
 
 const postgres = usePostgres();
 const brokers = [
@@ -308,6 +318,16 @@ describePages('docs/recipes', {
   },
 
   'priorities.md': ({ blocks }) => {
+    itEscapesIds(blocks()[0], 'Mailer', 'mail.urgent');
+    itRejects(blocks()[0], 'Mailer', 'mail.urgent', [{ to: 'ada' }]);
+
+    it.for([[null], [undefined]])('sends a mail with the priority %s as bulk mail', async ([priority]) => {
+      const { Mails } = await importCode(blocks()[0]);
+      const harness = await startModule(createService({ providers: [Mails] }));
+      await harness.get(Mails).send({ id: '1' }, priority);
+      expect(harness.facts('emitted', 'mail.bulk')).toHaveLength(1);
+    });
+
     it.for(brokers)(
       'on %s, sends an urgent mail while a backlog of bulk mail fills all its slots',
       async ([, broker]) => {
@@ -329,19 +349,56 @@ describePages('docs/recipes', {
   },
 
   'fan-out.md': ({ blocks }) => {
-    it.each(brokers)('gives each customer one message if the fan-out runs twice on %s', async (_, broker) => {
+    async function start(broker, customers) {
       await pool.query(`DROP SCHEMA IF EXISTS nestjs_stan CASCADE; DROP TABLE IF EXISTS customers, messages`);
-      await pool.query(`${blocks('sql')[0]} INSERT INTO customers SELECT generate_series(1, 120)`);
+      await pool.query(`${blocks('sql')[0]} INSERT INTO customers SELECT generate_series(1, ${customers})`);
       const example = await importCode(blocks()[0]);
       cleanUpAfterTest(() => example.pool.end());
-      const harness = await startModule(example.AppModule, { broker });
+      return startModule(example.AppModule, { broker });
+    }
+    const countMessages = async () =>
+      (await pool.query('SELECT count(*), count(DISTINCT customer) AS customers FROM messages')).rows;
+
+    it.each(brokers)('gives each customer one message if the fan-out runs twice on %s', async (_, broker) => {
+      const harness = await start(broker, 120);
       for (const times of [1, 2]) {
-        await harness.emit('campaign.started', { campaign: 'spring', text: 'Hello' });
+        await harness.emit('campaign.started', { text: 'Hello' }, { id: 'spring' });
         await harness.acked('campaign.started', undefined, { times });
+        await harness.acked('message.due', undefined, { times: times * 120 });
+        await harness.advance('3m'); // until then, JetStream would drop the copy itself
       }
-      await harness.acked('message.due', undefined, { times: broker === 'stan' ? 240 : 120 });
-      const { rows } = await pool.query('SELECT count(*), count(DISTINCT customer) AS customers FROM messages');
-      expect(rows).toEqual([{ count: '120', customers: '120' }]);
+      expect(await countMessages()).toEqual([{ count: '120', customers: '120' }]);
+    });
+
+    it.for([
+      ['the same name and their own ids', 'news', ['week-1', 'week-2']],
+      ['the same name and no id', 'news', [undefined, undefined]],
+      ['no name and no id', undefined, [undefined, undefined]],
+    ])('sends both of two campaigns with %s', async ([, campaign, ids]) => {
+      const harness = await start('stan', 3);
+      for (const id of ids) await harness.emit('campaign.started', { campaign, text: 'Hello' }, id && { id });
+      await harness.acked('message.due', undefined, { times: 6 });
+      expect(await countMessages()).toEqual([{ count: '6', customers: '3' }]);
+    });
+
+    it.for([
+      ['with an id is replayed', { id: 'spring' }, []],
+      ['without an id is replayed to its handler', {}, ['--handler']],
+    ])('gives each customer one message if a half-sent campaign %s', async ([, options, flags]) => {
+      const harness = await start('jetstream', 3);
+      const client = harness.get(ClientStan);
+      const emit = client.emitAsync.bind(client);
+      const error = new NonRetriableException('a bug');
+      vi.spyOn(client, 'emitAsync').mockImplementationOnce(emit).mockRejectedValueOnce(error);
+      await harness.emit('campaign.started', { text: 'Hello' }, options);
+      await harness.acked('campaign.started');
+      await harness.acked('message.due', undefined, { times: 2 });
+      await harness.advance('3m');
+
+      const broker = { url: harness.broker.url, cliEnv: { NATS_DRIVER: 'jetstream' } };
+      await runCommand(broker, 'dead-letters', 'replay', '1', '--service', 'campaigns', ...flags);
+      await harness.acked('message.due', undefined, { times: 5 });
+      expect(await countMessages()).toEqual([{ count: '3', customers: '3' }]);
     });
   },
   'mongoose-service.md': isRunBy('test/e2e/docs/mongodb.real.spec.ts'),
