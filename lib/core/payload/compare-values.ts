@@ -14,15 +14,20 @@ export function keepsAllValues(before: unknown, after: unknown): boolean {
  * @param rerun - another result of the conversion that gave `before`. A value that differs there is generated.
  */
 export function keepsStableValues(before: unknown, after: unknown, rerun: unknown): boolean {
+  // Converting `undefined` gives NaN or an invalid date, and neither is a default.
   if (before === undefined) return !Number.isNaN(after instanceof Date ? after.getTime() : after);
   if (before === after || !hasFields(before) || !hasFields(after))
-    return isEqual(before, after) || !isDeepStrictEqual(before, rerun);
+    return isEqual(before, after) || isGenerated(before, rerun);
   if (Reflect.getPrototypeOf(before) !== Reflect.getPrototypeOf(after)) return false;
   if (Array.isArray(before) && before.length !== getField(after, 'length')) return false;
   if (differsInPrivateFields(before, after) && !differsInPrivateFields(before, rerun)) return false;
   return Object.entries(before).every(([name, field]) =>
     keepsStableValues(field, getField(after, name), getField(rerun, name)),
   );
+}
+
+function isGenerated(value: unknown, rerun: unknown): boolean {
+  return !isDeepStrictEqual(value, rerun);
 }
 
 /** On Node 20, two invalid dates are not deeply equal. */
@@ -32,16 +37,16 @@ export function isEqual(one: unknown, other: unknown): boolean {
 
 /** Whether two values that have only private fields differ in their JSON. */
 export function differsInPrivateFields(one: unknown, other: unknown): boolean {
-  const json = readPrivateFields(one);
+  const json = getPrivateJson(one);
   if (json === undefined || Object.keys(other ?? {}).length > 0) return false;
-  return !isDeepStrictEqual(json, readPrivateFields(other));
+  return !isDeepStrictEqual(json, getPrivateJson(other));
 }
 
 /**
  * The JSON of a value that has only private fields, such as an ObjectId of bson 5. The `toJSON()` of other objects is not
  * called, since it may delete their fields.
  */
-export function readPrivateFields(value: unknown): unknown {
+export function getPrivateJson(value: unknown): unknown {
   try {
     if (!hasFields(value) || !('toJSON' in value) || Object.keys(value).length > 0) return undefined;
     return (value as { toJSON: () => unknown }).toJSON();

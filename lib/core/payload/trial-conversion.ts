@@ -5,7 +5,7 @@ import type { PayloadClass } from './schemas.js';
 /**
  * The trial decides whether a ValidationPipe may convert an instance that a contract has already converted. A second
  * conversion would turn euros into cents twice, but apps also rely on the pipe's own conversion and validation. So it is
- * tried on another instance, and the pipe is skipped only if that throws or changes a value.
+ * tried on another instance, and the pipe must not convert if that throws or changes a value.
  */
 export function changesIfConvertedAgain(value: unknown, type: unknown): boolean {
   const conversion = getConversion(value);
@@ -19,7 +19,7 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
     const result = conversion.convert(type as PayloadClass, standIn);
     // `type` may be a base class, and that alone changes no value.
     Reflect.setPrototypeOf(result, Reflect.getPrototypeOf(value));
-    // The first check spares most payloads another run of their transforms.
+    // The second check runs the transforms again, and most payloads do not need it.
     return !keepsAllValues(value, result) && !keepsStableValues(value, result, conversion.rerun());
   } catch {
     return true;
@@ -34,13 +34,15 @@ type SavedFields = Map<object, PropertyDescriptorMap>;
 /**
  * Gives `target` the fields of `source`, from which the contract has stripped those without a validator. A `@Transform`
  * may have returned `target` from the app's own data, so its properties are saved first.
+ * @returns `target`, or `source` if they are not both objects with fields
  */
 function alignFields(target: unknown, source: unknown, saved: SavedFields): unknown {
   if (target === source || !hasFields(target) || !hasFields(source)) return source;
   for (const [name, field] of Object.entries(target)) {
     const isStripped = !Object.hasOwn(source, name);
     const value = isStripped ? undefined : alignFields(field, getField(source, name), saved);
-    if ((!isStripped && isEqual(value, field)) || !Object.isExtensible(target)) continue;
+    const isAligned = !isStripped && isEqual(value, field);
+    if (isAligned || !Object.isExtensible(target)) continue;
     if (!saved.has(target)) saved.set(target, Object.getOwnPropertyDescriptors(target));
     if (isStripped) Reflect.deleteProperty(target, name);
     else Reflect.defineProperty(target, name, { value });
@@ -52,7 +54,7 @@ function restoreFields(target: object, descriptors: PropertyDescriptorMap): void
   try {
     // If the object rejects writes, this throws before anything is deleted.
     Object.defineProperties(target, descriptors);
-    // Defining the properties anew restores their order.
+    // Deleting and defining them again restores their order.
     for (const name of Object.keys(target)) Reflect.deleteProperty(target, name);
     Object.defineProperties(target, descriptors);
   } catch {

@@ -25,6 +25,7 @@ export class ReplicaWatcher {
   /** The error of the latest request. */
   failure: unknown;
   private firstLeader: string | undefined;
+  /** The pause after the latest poll, or after the step-down that follows it. */
   private pollIntervalMs = foreground.pollIntervalMs;
   private readonly startedAtMs: number;
 
