@@ -20,6 +20,7 @@ export function keepsStableValues(before: unknown, after: unknown, rerun: unknow
     return isEqual(before, after) || isGenerated(before, rerun);
   if (Reflect.getPrototypeOf(before) !== Reflect.getPrototypeOf(after)) return false;
   if (Array.isArray(before) && before.length !== getField(after, 'length')) return false;
+  // Private fields that also differ in the rerun are generated.
   if (differsInPrivateFields(before, after) && !differsInPrivateFields(before, rerun)) return false;
   return Object.entries(before).every(([name, field]) =>
     keepsStableValues(field, getField(after, name), getField(rerun, name)),
@@ -35,7 +36,7 @@ export function isEqual(one: unknown, other: unknown): boolean {
   return isDeepStrictEqual(one, other) || (isInvalidDate(one) && isInvalidDate(other));
 }
 
-/** Whether two values that have only private fields differ in their JSON. */
+/** Whether `one` has only private fields, and `other` has neither public fields nor the same JSON. */
 export function differsInPrivateFields(one: unknown, other: unknown): boolean {
   const json = getPrivateJson(one);
   if (json === undefined || Object.keys(other ?? {}).length > 0) return false;

@@ -32,8 +32,8 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
 type SavedFields = Map<object, PropertyDescriptorMap>;
 
 /**
- * Gives `target` the fields of `source`, from which the contract has stripped those without a validator. A `@Transform`
- * may have returned `target` from the app's own data, so its properties are saved first.
+ * Gives each field of `target` its value in `source`, or deletes it if the contract has stripped it from `source`.
+ * A `@Transform` may have returned `target` from the app's own data, so its properties are saved first.
  * @returns `target`, or `source` if they are not both objects with fields
  */
 function alignFields(target: unknown, source: unknown, saved: SavedFields): unknown {

@@ -6,7 +6,7 @@ import type { JetStreamApi, StreamInfo } from './jetstream-api.js';
 /** What is known of a stream. If an update has timed out, that is only its config. */
 export type StreamSnapshot = Pick<StreamInfo, 'config' | 'cluster'> & Partial<Pick<StreamInfo, 'state'>>;
 
-/** The caller of an update waits this long. A large stream takes longer to copy, and its first publish must not time out. */
+/** While the caller of an update waits. A large stream takes longer to copy, and its first publish must not time out. */
 export const foreground = { pollIntervalMs: 100, maxWaitMs: 5_000 };
 const background = { pollIntervalMs: 1_000, maxWaitMs: 600_000 };
 
@@ -18,7 +18,7 @@ export class ReplicaWatcher {
    * - `leaderReplaced`: by this instance, or by another that has raised the stream at the same time. This is final.
    */
   phase: 'waiting' | 'ready' | 'leaderReplaced' = 'waiting';
-  /** The latest reply. */
+  /** From the latest poll, or else from the update. */
   stream: StreamSnapshot;
   /** The stream's last sequence, as a leader has last reported it after the update. */
   lastSequence: number | undefined;
@@ -45,7 +45,7 @@ export class ReplicaWatcher {
   }
 
   /**
-   * Polls until all replicas are current, or a time limit has passed since the update.
+   * Polls until all replicas are current. It gives up at a time limit, when the driver stops, or if a request is forbidden.
    * @param continuesInBackground - whether to keep polling after the foreground's time limit
    */
   async waitForReplicas(continuesInBackground: () => boolean): Promise<void> {
@@ -69,7 +69,7 @@ export class ReplicaWatcher {
     await this.pause();
   }
 
-  /** Resolves with whether all replicas are current. */
+  /** Records the stream's state, and resolves with whether all replicas are current. */
   private async poll(): Promise<boolean> {
     const { name, num_replicas: replicas = 1 } = this.updated.config;
     try {
@@ -90,6 +90,7 @@ export class ReplicaWatcher {
   }
 
   private async pause(): Promise<void> {
+    // A forbidden request is not retried.
     if (isForbidden(this.failure)) return;
     await pauseFor(this.clock, this.pollIntervalMs, this.stopped).catch(() => undefined);
   }

@@ -18,14 +18,14 @@ export class ConversionGuard {
   wrap(pipe: Pipe, transform: Pipe['transform']): Pipe['transform'] {
     if (!isValidationPipe(pipe)) return transform;
     // A subclass may change a value on purpose.
-    const isChecked = !overrides(pipe, 'transform') && pipe.isTransformEnabled === true;
+    const warnsOfChanges = !overrides(pipe, 'transform') && pipe.isTransformEnabled === true;
     return async (value, metadata, ...rest) => {
       const skipsConversion = changesIfConvertedAgain(value, pipe.expectedType ?? metadata.metatype);
       // A pipe with `expectedType` ignores the metatype, so it must not run at all.
       if (skipsConversion && pipe.expectedType !== undefined) return value;
       // Without a class, the pipe passes the value on, and a subclass still runs its own code.
       const result = await transform(value, skipsConversion ? { ...metadata, metatype: Object } : metadata, ...rest);
-      if (isChecked) this.warnOfChanges(pipe, value, result);
+      if (warnsOfChanges) this.warnOfChanges(pipe, value, result);
       return result;
     };
   }

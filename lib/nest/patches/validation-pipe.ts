@@ -14,13 +14,13 @@ export function isValidationPipe(pipe: object): boolean {
 }
 
 /** Whether `pipe` is a ValidationPipe that may convert a parameter of this type. */
-export function mayConvert(pipe: Partial<Pipe>, metatype: unknown, isCustom: boolean): boolean {
+export function mayConvert(pipe: Partial<Pipe>, metatype: unknown, isCustomDecorator: boolean): boolean {
   if (!isValidationPipe(pipe)) return false;
   const type = pipe.expectedType ?? metatype;
   if (typeof type !== 'function' || type === Object) return false;
-  // A pipe that the app has written itself may have another `toValidate()`.
+  // The `toValidate()` of a pipe that the app has written or changed proves nothing, so assume that it converts.
   if (!('isTransformEnabled' in pipe) || overrides(pipe, 'transform') || overrides(pipe, 'toValidate')) return true;
-  return pipe.toValidate?.({ metatype: type, type: isCustom ? 'custom' : 'body' }) !== false;
+  return pipe.toValidate?.({ metatype: type, type: isCustomDecorator ? 'custom' : 'body' }) !== false;
 }
 
 /** Whether a subclass or the instance has replaced an inherited method. */
