@@ -46,6 +46,9 @@ procedure('a restore applies each event once, repeats no mail, and leaves no old
   const [schema, billingSchema] = [postgres.schema(), postgres.schema()];
   await postgres.pool.query(`CREATE SCHEMA ${schema}; CREATE TABLE ${schema}.booked (id int)`);
   await postgres.pool.query(`CREATE TABLE ${schema}.audited (id int); CREATE TABLE ${schema}.receipts (id int)`);
+  await postgres.pool.query(`CREATE TABLE ${schema}.shipped (id int PRIMARY KEY)`);
+  const upsert = ({ id }) =>
+    postgres.pool.query(`INSERT INTO ${schema}.shipped VALUES ($1) ON CONFLICT DO NOTHING`, [id]);
   const createStore = (name: string) => new PostgresEventStore(fromPg(postgres.pool), { schema: name });
   const mails: number[] = [];
   let isBroken = true;
@@ -62,6 +65,7 @@ procedure('a restore applies each event once, repeats no mail, and leaves no old
       controllers: [
         listenerFor('paid', { inbox, ...restored }, book),
         listenerFor('paid', audit, insertInto(`${schema}.audited`)),
+        listenerFor('shipped', restored, upsert),
         listenerFor('welcome', {}, ({ id }) => void mails.push(id)),
       ],
       start: (app) => ((outbox = app.get(StanOutbox)), startService(app, 0, '127.0.0.1')),
@@ -73,10 +77,12 @@ procedure('a restore applies each event once, repeats no mail, and leaves no old
   });
   const client = await t.client();
   const emit = (id: number) =>
-    Promise.all(['paid', 'welcome'].map((subject) => client.emitAsync(subject, { id }, { id: `${subject}-${id}` })));
+    Promise.all(
+      ['paid', 'shipped', 'welcome'].map((subject) => client.emitAsync(subject, { id }, { id: `${subject}-${id}` })),
+    );
   const expectEffects = (count: number) =>
     eventually(async () => {
-      for (const table of ['booked', 'audited', 'receipts'])
+      for (const table of ['booked', 'audited', 'shipped', 'receipts'])
         expect(await listIds(`${schema}.${table}`), table).toEqual(upTo(count));
       expect(mails.toSorted((one, other) => one - other)).toEqual(upTo(count));
     }, patiently);
@@ -87,8 +93,10 @@ procedure('a restore applies each event once, repeats no mail, and leaves no old
   isBroken = false;
   const time = new Date();
   await emit(1);
-  const tables = ['booked', 'audited', 'inbox'].map((table) => `${schema}.${table}`);
-  await eventually(async () => (await listIds(tables[0])).length === 1 && (await listIds(tables[1])).length === 2);
+  const tables = ['booked', 'audited', 'shipped', 'inbox'].map((table) => `${schema}.${table}`);
+  await eventually(async () =>
+    expect(await Promise.all(tables.slice(0, 3).map(listIds))).toEqual([[1], [0, 1], [0, 1]]),
+  );
   for (const table of tables) await postgres.pool.query(`CREATE TABLE ${table}_backup AS TABLE ${table}`);
   await run(t, 'dead-letters replay --all --handler --service orders');
   for (const id of [2, 3, 4]) await emit(id);
@@ -101,8 +109,9 @@ procedure('a restore applies each event once, repeats no mail, and leaves no old
   orders = await startOrders({ durableName, startAt });
   const [, SEQUENCE] = /^ *(\d+) .*replayed/m.exec(await run(t, snippet('dead-letters list')))!;
   await run(t, snippet('dead-letters replay'), { SEQUENCE });
-  await run(t, `${snippet('forget')} --yes`, { SUBJECT: 'paid' });
-  await run(t, 'forget orders/audit --durable audit --channel paid --yes');
+  await run(t, `${snippet('forget')} --yes`, { OLD_NAME: 'orders', SUBJECT: 'paid' });
+  await run(t, `${snippet('forget')} --yes`, { OLD_NAME: 'orders', SUBJECT: 'shipped' });
+  await run(t, `${snippet('forget')} --yes`, { orders: 'orders/audit', OLD_NAME: 'audit', SUBJECT: 'paid' });
   await orders.close();
   await startOrders({ durableName });
 
@@ -139,7 +148,7 @@ procedure('a rebuild of a read model in its own group fills its table, and repea
   await orders.close();
   await run(t, `${snippet('forget')} --yes`, { URL: postgres.url });
   await postgres.pool.query(`TRUNCATE ${table}`);
-  await start();
+  await start({ startAt: 'first' });
 
   await emit(5);
   await expectEffects(6);
