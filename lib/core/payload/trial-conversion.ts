@@ -32,8 +32,9 @@ export function changesIfConvertedAgain(value: unknown, type: unknown): boolean 
 type SavedFields = Map<object, PropertyDescriptorMap>;
 
 /**
- * Gives each field of `target` its value in `source`, or deletes it if the contract has stripped it from `source`.
- * A `@Transform` may have returned `target` from the app's own data, so its properties are saved first.
+ * Makes a fresh instance, `target`, look like the `source` that the pipe will get: validation has stripped some fields of
+ * `source`, and an interceptor may have replaced others. A `@Transform` may have taken `target` from the app's own data,
+ * so its properties are saved before a change.
  * @returns `target`, or `source` if they are not both objects with fields
  */
 function alignFields(target: unknown, source: unknown, saved: SavedFields): unknown {

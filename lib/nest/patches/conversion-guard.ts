@@ -6,8 +6,8 @@ import { isValidationPipe, overrides } from './validation-pipe.js';
 import type { Pipe } from './validation-pipe.js';
 
 /**
- * Keeps a ValidationPipe from converting a contract's result if the trial predicts a change. If the pipe changes a value
- * all the same, the guard only warns, since the app may rely on that result.
+ * Keeps a ValidationPipe from converting a contract's result if {@link changesIfConvertedAgain} predicts a change. If the
+ * pipe changes a value all the same, the guard only warns, since the app may rely on that result.
  */
 export class ConversionGuard {
   private readonly warnings = new WarningFilter();
