@@ -27,6 +27,7 @@ import {
 
 const times = (facts) => facts.map(({ virtualMs }) => virtualMs);
 const tooManyRequests = () => new Response(null, { status: 429, headers: { 'retry-after': '120' } });
+const withoutId = (fields = {}) => [undefined, null, ''].map((id) => ({ id, ...fields }));
 
 describePages('docs/guide', {
   'configuration.md': ({ blocks }) => {
@@ -134,6 +135,8 @@ describePages('docs/guide', {
     const [defaults, backoff, retryLater] = blocks();
     itEscapesIds(backoff, 'Accounting', 'invoice.issued');
     itEscapesIds(retryLater, 'Messages', 'sms.due');
+    itRejects(backoff, 'Accounting', 'invoice.issued', withoutId());
+    itRejects(retryLater, 'Messages', 'sms.due', withoutId());
 
     it('dead-letters a bad event after ten deliveries and 30 runs, while others are handled', async () => {
       const log = mockConsoleLog();
@@ -240,6 +243,7 @@ describePages('docs/guide', {
 
   'long-jobs.md': ({ blocks }) => {
     itEscapesIds(blocks()[0], 'Exports', 'export.due', { pages: 1 });
+    itRejects(blocks()[0], 'Exports', 'export.due', withoutId({ pages: 1 }));
     itRejects(
       blocks()[0],
       'Exports',
@@ -303,6 +307,7 @@ describePages('docs/guide', {
 
   'rate-limits.md': ({ blocks }) => {
     itEscapesIds(blocks()[0], 'Messages', 'sms.due', { customerId: 'acme' });
+    itRejects(blocks()[0], 'Messages', 'sms.due', withoutId({ customerId: 'acme' }));
 
     const start = async () => {
       const { Messages } = await importCode(blocks()[0]);
@@ -314,9 +319,9 @@ describePages('docs/guide', {
       const harness = await start();
       const sent = (customerId) =>
         harness.facts('handled', 'sms.due').filter(({ data }) => data.customerId === customerId).length;
-      for (let id = 0; id < 30; id += 1) await harness.emit('sms.due', { id, customerId: 'acme' });
+      for (let id = 0; id < 30; id += 1) await harness.emit('sms.due', { id: String(id), customerId: 'acme' });
       await harness.handled('sms.due');
-      await harness.emit('sms.due', { id: 30, customerId: 'other' });
+      await harness.emit('sms.due', { id: '30', customerId: 'other' });
       await harness.advance(1_050);
 
       expect([sent('acme'), sent('other')]).toEqual([11, 1]);
