@@ -6,6 +6,7 @@ import type { PayloadClass } from './schemas.js';
  * The trial decides whether a ValidationPipe may convert an instance that a contract has already converted. A second
  * conversion would turn euros into cents twice, but apps also rely on the pipe's own conversion and validation. So it is
  * tried on another instance, and the pipe must not convert if that throws or changes a value.
+ * It runs the app's transforms with the contract's options. The pipe's options may differ, so a change is still possible.
  */
 export function changesIfConvertedAgain(value: unknown, type: unknown): boolean {
   const conversion = getConversion(value);
