@@ -94,14 +94,17 @@ export function mockFetch(respond) {
   return fetch;
 }
 
-/** Declares a test that the handler `name` in `code` escapes the id in the URL that it calls. */
+/** Declares tests that the handler `name` in `code` puts the escaped id into the URL that it calls. */
 export function itEscapesIds(code: string, name: string, subject: string, fields = {}): void {
-  it(`${name} escapes an id with # and / in its URL`, async () => {
+  it.for([
+    ['INV#17/1', 'INV%2317%2F1'],
+    [0, '0'],
+  ])(`${name} puts the id %j into its URL as %s`, async ([id, segment]) => {
     const fetch = mockFetch(() => 200);
     const harness = await startModule(createService({ controllers: [(await importCode(code))[name]] }));
-    await harness.emit(subject, { id: 'INV#17/1', ...fields });
+    await harness.emit(subject, { id, ...fields });
     await harness.acked(subject);
-    expect(new URL(fetch.mock.calls[0][0]).pathname.split('/')).toContain('INV%2317%2F1');
+    expect(new URL(fetch.mock.calls[0][0]).pathname.split('/')).toContain(segment);
   });
 }
 

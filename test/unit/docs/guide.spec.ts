@@ -319,9 +319,9 @@ describePages('docs/guide', {
       const harness = await start();
       const sent = (customerId) =>
         harness.facts('handled', 'sms.due').filter(({ data }) => data.customerId === customerId).length;
-      for (let id = 0; id < 30; id += 1) await harness.emit('sms.due', { id: String(id), customerId: 'acme' });
+      for (let id = 0; id < 30; id += 1) await harness.emit('sms.due', { id, customerId: 'acme' });
       await harness.handled('sms.due');
-      await harness.emit('sms.due', { id: '30', customerId: 'other' });
+      await harness.emit('sms.due', { id: 30, customerId: 'other' });
       await harness.advance(1_050);
 
       expect([sent('acme'), sent('other')]).toEqual([11, 1]);
@@ -357,6 +357,17 @@ describePages('docs/guide', {
       expect(harness.facts('emitted', 'hooks:dead')).toHaveLength(1);
       expect(fetch).not.toHaveBeenCalled();
       expect(endpoint.update).not.toHaveBeenCalled();
+    });
+
+    it('sends a webhook whose id is the number 0', async () => {
+      const fetch = mockFetch(() => 200);
+      const endpoint = { findUniqueOrThrow: async () => ({ url: 'https://acme.example' }) };
+      const module = Test.createTestingModule({ imports: [WebhooksModule] });
+      const harness = await startModule(module.overrideProvider(PrismaService).useValue({ endpoint }));
+      await harness.emit('webhook.due', { customerId: 'acme', id: 0, body: {} });
+      await harness.acked('webhook.due');
+
+      expect(fetch).toHaveBeenCalledOnce();
     });
   },
 
