@@ -94,40 +94,18 @@ describe('the store directory', () => {
     await second.close();
   });
 
-  it.each([
-    ['a dead process', { pid: 4_194_303, startedAt: '1', token: 'x' }],
-    ['an earlier process with the same pid', { pid: process.pid, startedAt: '1', token: 'x' }],
-    ['an unidentifiable owner', 'garbage'],
-  ])('is taken over from %s', async (_who, holder) => {
-    const { directory } = freshDirectory();
-    writeFileSync(join(directory, 'broker.lock'), JSON.stringify(holder));
-    const store = new LmdbStore({ directory });
-    expect(await store.open()).toBeUndefined();
-    await expect(new LmdbStore({ directory }).open()).rejects.toMatchObject(startFailed);
-    await store.close();
-  });
-
-  it('is taken over by exactly one of several stores when its lock is stale', async () => {
+  it('is taken by exactly one of several stores', async () => {
     // If the process stalls for 300 ms, each store takes a silent rival for the holder. That is safe, so a round may have
     // no winner. A round with two winners fails the test.
     let winners = 0;
     for (let round = 0; round < 5 && winners === 0; round += 1) {
       const { directory } = freshDirectory();
-      writeFileSync(join(directory, 'broker.lock'), JSON.stringify({ pid: 4_194_303, startedAt: '1', token: 'x' }));
       const rivals = Array.from({ length: 8 }, () => new LmdbStore({ directory }));
       const outcomes = await Promise.allSettled(rivals.map((rival) => rival.open()));
       winners = outcomes.filter(({ status }) => status === 'fulfilled').length;
       await Promise.all(rivals.map((rival) => rival.close()));
     }
     expect(winners).toBe(1);
-  });
-
-  it.each([0, -1, 1])('is taken over from a lock file that names process %i', async (pid) => {
-    const { directory } = freshDirectory();
-    writeFileSync(join(directory, 'broker.lock'), JSON.stringify({ pid, startedAt: '', token: 'x' }));
-    const store = new LmdbStore({ directory });
-    expect(await store.open()).toBeUndefined();
-    await store.close();
   });
 
   it('is locked even when its path is long', async () => {
