@@ -1,5 +1,6 @@
 import { listed } from '../core/errors/describe.js';
 import { setTimeout as pause } from 'node:timers/promises';
+import { formatShellOption } from '../core/errors/shell-command.js';
 import { getAckFloor } from '../drivers/jetstream/ack-floor.js';
 import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../stan-monitoring/channel-limits.js';
@@ -107,7 +108,7 @@ async function assertNoClients({ stan }: Endpoints, leaving: readonly string[]):
   const message = `these clients are still connected to STAN, and may publish there: ${listed(liveClientIds)}`;
   throw new MigrationError(
     'still-used',
-    `${message}; restart them with driver: jetstream(), or stop them; a client that only reads may stay: --leave ${liveClientIds[0] ?? ''}`,
+    `${message}; restart them with driver: jetstream(), or stop them; a client that only reads may stay: ${formatShellOption('leave', liveClientIds[0] ?? '')}`,
   );
 }
 

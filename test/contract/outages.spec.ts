@@ -20,10 +20,9 @@ contract(
       const health = new StanHealthIndicator({ server });
       await t.pass(4_000);
       await t.eventually(async () =>
-        expect((await health.check()).stan.problems?.[0]).toMatch(
-          /has been stalled.*last error: Error: the database is down/,
-        ),
+        expect(server.problems()[0]).toMatch(/has been stalled.*last error: Error: the database is down/),
       );
+      expect((await health.check()).stan.problems).toEqual([`stall in Listener.handle on "${subject}"`]);
       isDown = false;
       await t.eventually(() => handled.length === 40, { timeoutMs: 15_000 });
       expect(handled.toSorted((a, b) => a - b)).toEqual(upTo(40));

@@ -124,11 +124,12 @@ contract(
       await eventually(async () => expect(await outbox.stats()).toMatchObject({ waiting: 1, refused: 1 }), patient);
       const received = await listen(subject);
       await eventually(() => expect(received.map(({ data }) => data)).toEqual(['other key']), patient);
-      const problems = [expect.stringContaining('refuses 1 event of the outbox')];
+      const problems = ['outbox'];
       await eventually(
         async () => expect((await health.check()).stan).toMatchObject({ status: 'degraded', problems }),
         patient,
       );
+      expect(outbox.problems()).toEqual([expect.stringContaining('refuses 1 event of the outbox')]);
       await expect(add(subject, 'x'.repeat(1_100_000))).rejects.toMatchObject({ code: 'STAN_PAYLOAD_TOO_LARGE' });
     });
 

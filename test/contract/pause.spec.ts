@@ -28,8 +28,9 @@ contractByGroup('pause and resume', (t, { getGroup, getLabel }) => {
     expect(seen.data).toEqual([0]);
     expect(await checkHealth(app)).toMatchObject({
       status: 'degraded',
-      problems: [expect.stringContaining(`"${subject}" is paused by ann`)],
+      problems: [`paused in Listener.handle on "${subject}"`],
     });
+    expect(app.server.problems()).toEqual([expect.stringContaining(`"${subject}" is paused by ann`)]);
     await app.server.resume({ subject });
     await eventually(() => seen.count === 4);
     expect(seen.data).toEqual([0, 1, 2, 3]);

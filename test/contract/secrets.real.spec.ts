@@ -4,7 +4,7 @@ import { inspect } from 'node:util';
 import { Controller, HttpException, UseFilters } from '@nestjs/common';
 import { MessagePattern, RpcException } from '@nestjs/microservices';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import { NonRetriableException, RetryLaterException, startService } from 'nestjs-stan';
+import { NonRetriableException, RetryLaterException, ServerStan, startService } from 'nestjs-stan';
 import { Registry } from 'prom-client';
 import { lastValueFrom, throwError } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
@@ -112,7 +112,7 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s whose errors cont
         monitoringUrl: server.monitoringUrl.replace('//', `//app:${marker}@`),
         cliEnv: { ...env, NATS_DRIVER: kind },
       };
-      const { client, deadLetters, health, read } = await startObservedService(broker);
+      const { app, client, deadLetters, health, read } = await startObservedService(broker);
       await emitAll(client, 'charge', upTo(failures.length));
       await Promise.all(['refund', 'sms'].map((subject) => client.emitAsync(subject, {})));
       await expect(lastValueFrom(client.send('quote', {}))).rejects.toMatchObject({ message: 'Internal server error' });
@@ -123,7 +123,9 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s whose errors cont
       );
       expect(replies.filter(({ status }) => status === 402)).toHaveLength(2 * rejections.length);
       await eventually(() => deadLetters.length === failures.length);
-      await eventually(async () => toText(await health.check()).includes('declined'));
+      await eventually(() => toText(app.get(ServerStan).problems()).includes('declined'));
+      expect((await health.check()).stan.status).toBe('degraded');
+      expect(toText(await health.check())).not.toContain('declined');
 
       const lines = commands.flatMap((line) => [line, `${line} --json`]);
       const outputs = await Promise.all(lines.map((line) => runCommand(broker, ...line.split(' '))));
@@ -154,7 +156,7 @@ async function startObservedService(broker) {
   const [log, deadLetters]: unknown[][] = [[], []];
   // The arguments stay objects, since a logger may print all their fields.
   const record = (...args: unknown[]) => void log.push(args);
-  const { client, health } = await startServiceApp(broker, {
+  const { app, client, health } = await startServiceApp(broker, {
     options: {
       service: 'pay',
       answerRequests: true,
@@ -172,11 +174,12 @@ async function startObservedService(broker) {
   const read = async () => ({
     log,
     health: await health.check(),
+    problems: app.get(ServerStan).problems(),
     spans: traces.spans().map(({ name, attributes, events, status }) => ({ name, attributes, events, status })),
     prometheus: await registry.metrics(),
     openTelemetry: await reader.collect(),
   });
-  return { client, deadLetters, health, read };
+  return { app, client, deadLetters, health, read };
 }
 
 function toText(value: unknown): string {

@@ -302,23 +302,19 @@ contract(
         seen.add(data, context);
         if (data === 2) throw new NonRetriableException('no such ticket');
       };
-      const { health } = await startServiceApp(t.broker, {
+      const { app, health } = await startServiceApp(t.broker, {
         options: { service: 'orders' },
         controllers: [listenerFor(subject, {}, refuse)],
       });
       await client.emitAsync(subject, 2);
       await eventually(() => seen.count === 2);
-      await eventually(async () => (await health.check()).stan.problems?.length === 3);
-      expect(await health.check()).toMatchObject({
-        stan: {
-          status: 'degraded',
-          problems: [
-            expect.stringContaining('pauses from other instances are not received'),
-            expect.stringContaining('dead letters cannot be replayed to their handlers'),
-            expect.stringContaining('dead letters cannot be stored on "orders:dead", so their events stay'),
-          ],
-        },
-      });
+      await eventually(() => app.get(ServerStan).problems().length === 3);
+      expect((await health.check()).stan.status).toBe('degraded');
+      expect(app.get(ServerStan).problems()).toEqual([
+        expect.stringContaining('pauses from other instances are not received'),
+        expect.stringContaining('dead letters cannot be replayed to their handlers'),
+        expect.stringContaining('dead letters cannot be stored on "orders:dead", so their events stay'),
+      ]);
     });
   },
   { maxChannels: 1, needs: ['stanWire'] },
@@ -333,12 +329,12 @@ contract(
       const controllers = subjects.map((subject) =>
         listenerFor(subject, {}, (data, context) => seen.add(data, context)),
       );
-      const { client, health, log } = await startServiceApp(t.broker, { options: { service: 'orders' }, controllers });
+      const { app, client, log } = await startServiceApp(t.broker, { options: { service: 'orders' }, controllers });
       for (const subject of subjects) await client.emitAsync(subject, subject);
       await eventually(() => seen.count === 2);
       const missing = 'pauses from other instances are not received';
       expect(log.some(({ level, text }) => level === 'warn' && text.includes(missing))).toBe(true);
-      expect((await health.check()).stan.problems).toContainEqual(expect.stringContaining(missing));
+      expect(app.get(ServerStan).problems()).toContainEqual(expect.stringContaining(missing));
     });
   },
   { maxChannels: 2, needs: ['stanWire'] },

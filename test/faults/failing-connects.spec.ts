@@ -62,8 +62,9 @@ contract(
       await eventually(() => missed >= 3);
       expect((await health.check()).stan).toMatchObject({
         status: 'down',
-        problems: [expect.stringContaining('could not connect')],
+        problems: ['connection'],
       });
+      expect(client.problems()).toEqual([expect.stringContaining('could not connect')]);
       expect(log.map(({ text }) => text).join('\n')).toContain('retrying in the background');
       proxy.setBrokerUp(true);
       await eventually(async () => expect((await health.check()).stan).toEqual({ status: 'up', client: 'connected' }));

@@ -49,7 +49,7 @@ export function nothingToForget(
     return new AdminError(
       'STAN_REJECTED',
       `"${service}" reads "${channel}" by the pattern "${pattern}", and has one position for all of it: ` +
-        `--channel '${pattern}'`,
+        formatShellOption('channel', pattern),
     );
   const where = channel === undefined ? '' : ` on "${channel}"`;
   if (durable !== undefined)

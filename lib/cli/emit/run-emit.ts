@@ -1,4 +1,5 @@
 import type { Driver } from '../../core/driver/driver.js';
+import { formatShellCommand } from '../../core/errors/shell-command.js';
 import { encodeHeaders, toHeaders } from '../../core/payload/headers.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
@@ -116,7 +117,7 @@ async function warnIfUnread({ channels }: Driver, subject: string, wasUnknown: b
     printMessage(
       io.stderr,
       `warning: created the stream "${channel.stream}" with default settings. If your service declares or configures ` +
-        `its streams, delete this stream and its events with "nats stream rm ${channel.stream}", start the service, ` +
+        `its streams, delete this stream and its events with "${formatShellCommand('nats stream rm', [channel.stream])}", start the service, ` +
         'and emit again',
     );
 }

@@ -1,6 +1,7 @@
 import { StanError } from './base.js';
 import { describeValue } from './describe.js';
 import { isSecretName } from './redact.js';
+import { formatShellCommand } from './shell-command.js';
 
 /**
  * An option is unknown, has an invalid value, or conflicts with another option. Thrown before any connection is opened.
@@ -245,7 +246,8 @@ export class UnusedStreamOptionsError extends StanError {
     readonly options: object,
     { existing, advice, ...details }: UnusedStreamOptionsDetails = {},
   ) {
-    const remedy = advice ?? `change it with "nats stream edit ${stream}", or leave the option out`;
+    const remedy =
+      advice ?? `change it with "${formatShellCommand('nats stream edit', [stream])}", or leave the option out`;
     const instead = existing === undefined ? '' : `, which has { ${listed(existing)} }`;
     super(
       `the stream "${stream}" already exists, so { ${listed(options)} } of jetstream() has no effect on it${instead}; ${remedy}`,

@@ -56,7 +56,7 @@ type ProblemKey = string | object;
 
 type ProblemCheck = () => Problem | readonly Problem[] | undefined;
 
-/** One reason why work is not getting done. Health and the log print it with {@link describeProblem}. */
+/** One reason why work is not getting done. The log prints it with {@link describeProblem}. */
 export interface Problem {
   readonly kind: ProblemKind;
   /** Set if it concerns only one subject, or the pattern of one handler. It becomes a label of a metric. */
@@ -74,6 +74,11 @@ export interface Problem {
   readonly remedy?: string | undefined;
   /** Carries out the last step of the remedy, and is printed after it: "REMEDY with COMMAND". */
   readonly command?: string | undefined;
+  /**
+   * Lets health show the cause, the remedy and the command. Set it only if they consist of this package's words and of
+   * names from the app's code: no error text, key or payload.
+   */
+  readonly isPublic?: true;
 }
 
 /** Alert rules rely on these names. docs/operations/troubleshooting.md explains each. */
@@ -101,7 +106,14 @@ export type ProblemKind = (typeof problemKinds)[number];
 /** What a problem is about. */
 export type ProblemScope = Pick<Problem, 'kind' | 'subject' | 'service' | 'handler'>;
 
-/** The sentence for health and the log. */
+/** The line for health, which is served without a login: `stall in Orders.charge on "order:placed"`. */
+export function summarizeProblem(problem: Problem): string {
+  const { kind, handler, subject, isPublic } = problem;
+  if (isPublic) return `${kind}: ${describeProblem(problem)}`;
+  return `${kind}${handler === undefined ? '' : ` in ${handler}`}${subject === undefined ? '' : ` on "${subject}"`}`;
+}
+
+/** The sentence for the log and `problems()`. */
 export function describeProblem(problem: Omit<Problem, 'kind'>): string {
   const remedy = describeRemedy(problem);
   return remedy === undefined ? problem.cause : `${problem.cause}; ${remedy}`;

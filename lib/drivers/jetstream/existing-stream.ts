@@ -1,4 +1,5 @@
 import { UnusedStreamOptionsError } from '../../core/errors/options.js';
+import { formatShellCommand, formatShellOption } from '../../core/errors/shell-command.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { adviseStepDown, hasDelayedEvents } from './delayed/schedule.js';
@@ -80,7 +81,7 @@ function compareSubjects(
   if (missing.length === 0) return undefined;
   // The server rejects a subject that another subject of the same stream covers.
   const subjects = [...existing.filter((subject) => !missing.some((one) => covers(one, subject))), ...missing];
-  const flag = `--subjects='${subjects.join(',')}'`;
+  const flag = formatShellOption('subjects', subjects.join(','));
   return { option: 'subjects', wanted: declared, existing, change: { subjects }, flag, isRaise: true };
 }
 
@@ -100,6 +101,6 @@ export function toWarning(
   const why = reason === undefined ? '' : `it could not be changed: ${reason}; `;
   const update = existing === 'keep' && deletes === '' ? "set existing: 'update', or " : '';
   const followUps = differences.map(({ followUp = '' }) => followUp).join('');
-  const advice = `${why}${update}run "nats stream edit ${name} ${flags.join(' ')}"${deletes}, or leave the options out${followUps}`;
+  const advice = `${why}${update}run "${formatShellCommand('nats stream edit', [name], flags)}"${deletes}, or leave the options out${followUps}`;
   return new UnusedStreamOptionsError(name, pick('wanted'), { existing: pick('existing'), advice });
 }

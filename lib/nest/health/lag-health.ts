@@ -28,8 +28,8 @@ export async function checkLag(
     const status = maxLag > downAbove ? 'down' : maxLag > degradedAbove || !isKnown ? 'degraded' : 'up';
     return { status, lag: Object.fromEntries(lags.map(([name, total]) => [name, total ?? null])) };
   } catch (error) {
-    const reason = error instanceof StanError ? error.message : 'the lag could not be read';
-    return { status: 'degraded', lagError: reason };
+    const code = error instanceof StanError ? ` (${error.code})` : '';
+    return { status: 'degraded', lagError: `the lag could not be read${code}` };
   }
 }
 
@@ -110,9 +110,9 @@ export interface SubscribedSource {
 export interface LagHealth {
   /** Unhandled events by subscription; `null` for a subscription that does not exist on the server. */
   readonly lag?: Readonly<Record<string, number | null>>;
-  /** Why the lag could not be read. */
+  /** Set if the lag could not be read. It has the code of the error, but not its text. */
   readonly lagError?: string;
-  /** Why events are not handled although the connections work; see `ServerStan.problems()`. */
+  /** The kind of each problem, with its handler and subject. `ServerStan.problems()` has the cause and the fix. */
   readonly problems?: readonly string[];
 }
 

@@ -3,6 +3,8 @@ import type { Observable, Subscription } from 'rxjs';
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { assertObjectIfSet } from '../../core/options/read-options.js';
+import { summarizeProblem } from '../../core/reports/problems.js';
+import type { Problem } from '../../core/reports/problems.js';
 import type { StanOutbox } from '../stan-outbox.js';
 import { checkLag, parseLagRules } from './lag-health.js';
 import type { HealthLagOptions, HealthSubscription, LagHealth, LagRules, SubscribedSource } from './lag-health.js';
@@ -105,8 +107,10 @@ export class StanHealthIndicator {
     const { status: lagStatus, ...lagDetails } =
       this.lag === undefined ? noLag : await checkLag(this.lag, this.lag.subscriptions ?? this.subscribed());
     const others = [...this.others].filter(([, { source, status }]) => status !== 'closed' && needsConnection(source));
-    const sources = [...Object.values(this.sources), ...others.map(([, { source }]) => source)];
-    const openGaps = sources.filter(isSubscribed).reduce((sum, server) => sum + (server.openGapCount?.() ?? 0), 0);
+    const sources = { ...this.sources, ...Object.fromEntries(others.map(([name, { source }]) => [name, source])) };
+    const openGaps = Object.values(sources)
+      .filter(isSubscribed)
+      .reduce((sum, server) => sum + (server.openGapCount?.() ?? 0), 0);
     // An outbox exists to accept requests while the broker is down, so a lost connection must not turn them away.
     const isOutageTolerated =
       status === 'down' &&
@@ -117,9 +121,9 @@ export class StanHealthIndicator {
       ...others.flatMap(([name, { status = 'connecting' }]) =>
         status === 'connected' ? [] : `the connection "${name}" to another cluster is ${status}`,
       ),
-      ...(this.outbox?.problems() ?? []),
-      // A server and its client report the same error while the broker is down.
-      ...new Set(sources.flatMap((source) => source.problems?.() ?? [])),
+      ...summarizeProblems('outbox', this.outbox),
+      // A server and its client report the same problem while the broker is down.
+      ...new Set(Object.entries(sources).flatMap(([name, source]) => summarizeProblems(name, source))),
     ];
     const live = lagStatus === 'up' && (openGaps > 0 || problems.length > 0) ? 'degraded' : lagStatus;
     const result = {
@@ -158,6 +162,15 @@ export class StanHealthIndicator {
   }
 }
 
+/** `problems()` decides whether there are any, since a subclass or a mock may replace it. Its text is never shown. */
+function summarizeProblems(name: string, source: Omit<StanHealthSource, 'status'> & ProblemRecords = {}): string[] {
+  const texts = source.problems?.() ?? [];
+  if (texts.length === 0) return [];
+  const records: unknown = (source.serverState ?? source.clientConnector ?? source).listProblems?.();
+  const isComplete = Array.isArray(records) && records.length === texts.length;
+  return isComplete ? (records as Problem[]).map(summarizeProblem) : [`see problems() of "${name}"`];
+}
+
 /** Probes run every few seconds, and a service may have thousands of handlers. */
 function truncateProblems(problems: readonly string[]): readonly string[] {
   const rest = problems.length - maxProblems;
@@ -165,6 +178,10 @@ function truncateProblems(problems: readonly string[]): readonly string[] {
 }
 
 const maxProblems = 20;
+
+interface ProblemRecords {
+  listProblems?(): readonly Problem[];
+}
 
 /** A connection to monitor: a `ServerStan`, a `ClientStan`, or a Nest app that runs on them. */
 export interface StanHealthSource {
@@ -174,7 +191,9 @@ export interface StanHealthSource {
   /** Why it cannot handle or publish events. */
   problems?(): readonly string[];
   /** Only a `ServerStan` has it. @internal */
-  readonly serverState?: { isUsed?(): boolean };
+  readonly serverState?: { isUsed?(): boolean } & ProblemRecords;
+  /** Only a `ClientStan` has it. @internal */
+  readonly clientConnector?: ProblemRecords;
 }
 
 /**

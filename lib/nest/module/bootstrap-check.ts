@@ -171,12 +171,13 @@ const replacedServer: Problem = {
   kind: 'setup',
   cause: 'health checks the ServerStan of forRoot(), but the app has started another one in its place',
   remedy: useModuleServer,
+  isPublic: true,
 };
 
 function toProblem(handlers: readonly DecoratedHandler[], remedy: string): Problem {
   const names = handlers.map(({ name }) => name).join(', ');
   const missed = handlers.some(({ isMessageHandler }) => isMessageHandler) ? 'events or requests' : 'events';
-  return { kind: 'setup', cause: `${names} will get no ${missed}`, remedy };
+  return { kind: 'setup', cause: `${names} will get no ${missed}`, remedy, isPublic: true };
 }
 
 /** `false` is a choice too. */

@@ -30,7 +30,7 @@ contract(
       const { check } = await startSlowApp(t, { of: lag, downAbove: 0 });
       const result = await check();
       expect(result).toMatchObject({ status: 'degraded', server: 'connected' });
-      expect(result.lagError).toContain('127.0.0.1:1');
+      expect(result.lagError).toMatch(/^the lag could not be read \(STAN_\w+\)$/);
     });
 
     it('is down without a session regardless of lag, and up after reconnecting', async () => {

@@ -3,9 +3,19 @@ import { Test } from '@nestjs/testing';
 import { BehaviorSubject, ReplaySubject } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 
+import { describeProblem, problemKinds } from '../../../../lib/core/reports/problems.js';
 import { StanHealthIndicator } from '../../../../lib/index.js';
 import type { StanStatus } from '../../../../lib/index.js';
 import { nestMajor } from '../../../support/nest-version.js';
+
+function checkProblems(records) {
+  const server = {
+    status: new BehaviorSubject<StanStatus>('connected'),
+    problems: () => records.map(describeProblem),
+    serverState: { listProblems: () => records },
+  };
+  return new StanHealthIndicator({ server }).check();
+}
 
 describe('health', () => {
   it.each(['connecting', 'reconnecting', 'disconnected', 'closed'] as const)('is down while %s', (status) => {
@@ -27,11 +37,36 @@ describe('health', () => {
   });
 
   it('lists the first problems, and counts the rest', async () => {
-    const problems = () => Array.from({ length: 1_000 }, (_, index) => `handler ${index} is held up`);
-    const status = new BehaviorSubject<StanStatus>('connected');
-    const { stan } = await new StanHealthIndicator({ server: { status, problems, load: () => [] } as never }).check();
+    const records = Array.from({ length: 1_000 }, (_, index) => ({
+      kind: 'stall',
+      handler: `H.on${index}`,
+      cause: '',
+    }));
+    const { stan } = await checkProblems(records);
     expect(stan.problems).toHaveLength(21);
     expect(stan.problems?.at(-1)).toMatch(/^and 980 more/);
+  });
+
+  it.each(problemKinds)('names the handler and the kind of a %s problem, without its text', async (kind) => {
+    const text = { cause: 'S3CR3T', remedy: 'S3CR3T', command: 'S3CR3T' };
+    expect((await checkProblems([{ kind, handler: 'Orders.charge', subject: 'order.*', ...text }])).stan).toEqual({
+      status: 'degraded',
+      server: 'connected',
+      problems: [`${kind} in Orders.charge on "order.*"`],
+    });
+  });
+
+  it('shows the text of a problem that is marked as public', async () => {
+    const { stan } = await checkProblems([{ kind: 'setup', cause: 'it is full', remedy: 'purge it', isPublic: true }]);
+    expect(stan.problems).toEqual(['setup: it is full; purge it']);
+  });
+
+  it('is degraded by the problems of a custom source, without showing their text', async () => {
+    const server = { status: new BehaviorSubject<StanStatus>('connected'), problems: () => ['S3CR3T'] };
+    expect((await new StanHealthIndicator({ server }).check()).stan).toMatchObject({
+      status: 'degraded',
+      problems: ['see problems() of "server"'],
+    });
   });
 
   it('is understood by @nestjs/terminus', async ({ skip }) => {

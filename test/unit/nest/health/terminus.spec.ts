@@ -31,7 +31,7 @@ describe('a degraded result', () => {
   it('has a copy that Terminus 11 keeps, which is left out of its own JSON', async () => {
     loadTerminus('11.1.1');
     const result = await checkDegraded();
-    expect(result).toMatchObject({ stanDegraded: { status: 'up', problems: ['stalled'] } });
+    expect(result).toMatchObject({ stanDegraded: { status: 'up', problems: ['see problems() of "server"'] } });
     expect(JSON.stringify(result)).toBe(JSON.stringify({ stan: result.stan }));
   });
 

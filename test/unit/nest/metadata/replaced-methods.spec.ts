@@ -233,7 +233,7 @@ describe('a decorated member that Nest does not subscribe', () => {
     expect(strategy.problems()).toEqual([warnings[0]]);
     const health = new StanHealthIndicator({ server: strategy });
     expect(await health.check()).toEqual({
-      stan: { status: 'degraded', server: 'connected', problems: [warnings[0]] },
+      stan: { status: 'degraded', server: 'connected', problems: [`setup in ${expected.split(' ')[0]}`] },
     });
     health.close();
     await app.close();
