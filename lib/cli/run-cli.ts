@@ -1,4 +1,5 @@
 import { nearestName } from '../core/errors/nearest-name.js';
+import { InvalidOptionError } from '../core/errors/options.js';
 import { redactSecrets } from '../core/errors/redact.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printLine, printMessage, readVersion } from './shared/cli-io.js';
@@ -8,7 +9,14 @@ export async function runCli(words: readonly string[], io: CliIo): Promise<numbe
   // A script with CRLF line endings leaves a CR after the last argument, or as an extra argument.
   const [name, ...argv] = words.filter((word) => word !== '\r').map((word) => word.replace(/\r$/, ''));
   const command = commands.find((one) => one.name === name);
-  if (command !== undefined) return command.run(argv, io);
+  try {
+    if (command !== undefined) return await command.run(argv, io);
+  } catch (error) {
+    // A command reads the environment while it declares its flags, before its own error handling begins.
+    if (!(error instanceof InvalidOptionError)) throw error;
+    printMessage(io.stderr, `error: ${error.message}`);
+    return usageError;
+  }
   const [topic] = argv;
   if (name === 'help' && topic !== undefined && !topic.startsWith('-')) return runCli([...argv, '--help'], io);
   switch (name) {

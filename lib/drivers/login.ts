@@ -1,5 +1,9 @@
+import { readFile } from 'node:fs/promises';
+
 import type { Environment } from '../core/environment/environment.js';
 import { readPath, readSecret } from '../core/environment/environment.js';
+import { decodeTextFile } from '../core/util/utf8.js';
+import { decodePem } from './shared/tls-files.js';
 
 /** Credentials and TLS certificates for the server. */
 export interface Login {
@@ -33,8 +37,15 @@ export function readLoginVariables(env: Environment): Login {
   return Object.fromEntries(Object.entries(loginVariables).map(([part, name]) => [part, read(part)(env, name)]));
 }
 
+export type LoginFile = 'creds' | 'ca' | 'cert' | 'key';
+
+export async function readLoginFile(part: LoginFile, path: string): Promise<string> {
+  const bytes = await readFile(path);
+  return part === 'creds' ? decodeTextFile(bytes) : decodePem(part, bytes);
+}
+
 /** Reads a credentials or certificate file; rejects with an error that names the flag or variable. */
-export type ReadLoginFile = (part: 'creds' | 'ca' | 'cert' | 'key', path: string) => Promise<string>;
+export type ReadLoginFile = (part: LoginFile, path: string) => Promise<string>;
 
 /**
  * Converts a login to the option `connection`. An empty field counts as unset, since scripts pass on unset variables.

@@ -9,7 +9,8 @@ import { startNatsWithConfig } from '../support/nats-config.js';
 import { startRealServer } from '../support/real-server.js';
 import { startUnconnectedClient } from '../support/stan-app.js';
 
-const fromPowerShell = (text: string) => Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, 'utf16le');
+const fromWindows = (text: string, encoding: BufferEncoding) =>
+  Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, encoding);
 
 /** Resolves with "connected", or with the message of the error. */
 function tryLogin(kind: string, server: { url: string; clusterId?: string }, connection: Record<string, unknown>) {
@@ -33,7 +34,7 @@ function tryLogin(kind: string, server: { url: string; clusterId?: string }, con
 let logins = 0;
 
 describe.each(['stan', 'jetstream'] as const)('on %s', (kind) => {
-  it('TLS files in UTF-16 are read, and the error names one that is DER or empty', async () => {
+  it('TLS files with a byte order mark are read, and the error names one that is UTF-16, DER or empty', async () => {
     const { cert, key } = makeCertificate();
     const args = ['--tlsverify', '--tlscert', cert, '--tlskey', key, '--tlscacert', cert];
     if (kind === 'stan')
@@ -49,7 +50,10 @@ describe.each(['stan', 'jetstream'] as const)('on %s', (kind) => {
       const text = readFileSync(path, 'utf8');
       const der =
         path === key ? createPrivateKey(text).export({ type: 'pkcs8', format: 'der' }) : new X509Certificate(text).raw;
-      expect(await tryWith(option, fromPowerShell(text))).toBe('connected');
+      expect(await tryWith(option, fromWindows(text, 'utf8'))).toBe('connected');
+      expect(await tryWith(option, fromWindows(text, 'utf16le'))).toMatch(
+        new RegExp(`cert.pem.${option}.*save it as UTF-8`),
+      );
       expect(await tryWith(option, der)).toMatch(new RegExp(`cert.pem.${option}.*DER`));
       expect(await tryWith(option, '')).toMatch(new RegExp(`cert.pem.${option}.*empty`));
     }
@@ -64,12 +68,14 @@ describe.each(['stan', 'jetstream'] as const)('on %s', (kind) => {
   });
 });
 
-it('a credentials file in UTF-16 is read, and the error names an empty one', async () => {
+it('a credentials file with a byte order mark is read, and the error names one that is UTF-16 or empty', async () => {
   const { config, creds } = makeOperatorMode();
   const server = await startNatsWithConfig(config);
   const userCreds = `${makeCertificate().cert}.creds`;
-  writeFileSync(userCreds, fromPowerShell(creds));
+  writeFileSync(userCreds, fromWindows(creds, 'utf8'));
   expect(await tryLogin('jetstream', server, { userCreds })).toBe('connected');
+  writeFileSync(userCreds, fromWindows(creds, 'utf16le'));
+  expect(await tryLogin('jetstream', server, { userCreds })).toMatch(/cert.pem.creds.*save it as UTF-8/);
   writeFileSync(userCreds, '');
   expect(await tryLogin('jetstream', server, { userCreds })).toMatch(/cert.pem.creds.*empty/);
 });

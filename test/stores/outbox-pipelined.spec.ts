@@ -236,7 +236,7 @@ describe('the option prepare of fromPg()', () => {
   });
 
   it('rejects anything but a boolean', () => {
-    expect(() => fromPg(postgres.pool, { prepare: 'yes' })).toThrow(/prepare.*true or false/);
+    expect(() => fromPg(postgres.pool, { prepare: 'maybe' })).toThrow(/prepare.*true or false/);
   });
 });
 

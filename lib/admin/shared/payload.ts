@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { decodeUtf8 } from '../../core/payload/codec.js';
+import { decodeUtf8 } from '../../core/util/utf8.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import { parseExactly, replaceWhitespace } from './exact-json.js';
 

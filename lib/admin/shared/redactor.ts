@@ -47,7 +47,7 @@ export class Redactor {
     // Most payloads have no secret, and a search reads many. Only an escape can disguise a name.
     if (!text.includes('\\') && !this.isSecret(text)) return data;
     try {
-      JSON.parse(text.replace(/^\uFEFF/, ''));
+      JSON.parse(text.trim());
     } catch {
       return data;
     }

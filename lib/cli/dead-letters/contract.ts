@@ -1,5 +1,5 @@
 import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
-import { decodeUtf8 } from '../../core/payload/codec.js';
+import { decodeUtf8 } from '../../core/util/utf8.js';
 import { readDocument } from '../shared/asyncapi-document.js';
 import { CommandError } from '../shared/cli-io.js';
 

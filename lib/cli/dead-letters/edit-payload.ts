@@ -5,19 +5,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readVariable } from '../../core/environment/environment.js';
 import { errorText } from '../../core/errors/describe.js';
-import { decodeUtf8 } from '../../core/payload/codec.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, UsageError } from '../shared/cli-io.js';
 import { isTooDeepToPrint, replaceWhitespace, stringifyExactly } from '../../admin/shared/exact-json.js';
 import { readPayload } from '../../admin/shared/payload.js';
-import { decodeTextFile } from '../../core/util/text-file.js';
+import { decodeUtf8 } from '../../core/util/utf8.js';
 
 /** The result of an edit. Its file is kept until `discard()`, so that a failed replay does not lose the user's work. */
 export interface EditedPayload {
   readonly file: string;
   /**
    * The new payload.
-   * @throws CommandError if the file is not valid Unicode, or the payload was JSON and the edited text is not
+   * @throws CommandError if the file is not UTF-8, or the payload was JSON and the edited text is not
    */
   toBytes(): Buffer;
   discard(): Promise<void>;
@@ -43,7 +42,6 @@ export async function editPayload(
   const isJson = payload.kind === 'json';
   // Editors add a final newline if it is missing.
   const shown = `${isJson ? indent(payload.text, payload.value) : decodeUtf8(bytes)}\n`;
-  const byteOrderMark = bytes.toString('utf8', 0, 3) === '\uFEFF' ? '\uFEFF' : '';
   const folder = await mkdtemp(join(tmpdir(), 'nestjs-stan-'));
   const discard = (): Promise<void> => rm(folder, { recursive: true, force: true });
   try {
@@ -51,7 +49,7 @@ export async function editPayload(
     await writeFile(file, shown, { mode: 0o600 });
     await runEditor(editor, variable, file);
     const { size } = await stat(file);
-    // The file may be indented, and in UTF-16.
+    // The file may be indented.
     const isTooLarge = size > 2 * (Buffer.byteLength(shown) + maxBytes);
     const text = isTooLarge ? undefined : decodeSaved(await readFile(file));
     if (text === shown) throw new CommandError('nothing was changed, so nothing was sent; replay it without --edit');
@@ -61,10 +59,8 @@ export async function editPayload(
           `the edited file has ${size} bytes, but the server accepts ${maxBytes}; nothing was sent`,
         );
       if (text === undefined)
-        throw new CommandError(
-          'the edited file is not valid UTF-8: set the encoding of your editor to UTF-8; nothing was sent',
-        );
-      return Buffer.from(byteOrderMark + (isJson ? compactJson(text) : text.replace(/\n$/, '')));
+        throw new CommandError('the edited file is not valid UTF-8: save it as UTF-8; nothing was sent');
+      return Buffer.from(isJson ? compactJson(text) : text.replace(/\n$/, ''));
     };
     return { file, toBytes, discard };
   } catch (error) {
@@ -94,7 +90,7 @@ function describeRemedy(variable: string): string {
 
 function decodeSaved(saved: Buffer): string | undefined {
   try {
-    return decodeTextFile(saved, { fatal: true });
+    return decodeUtf8(saved);
   } catch {
     return undefined;
   }

@@ -1,6 +1,6 @@
 import { replaceWhitespace } from '../../admin/shared/exact-json.js';
 import { errorText } from '../../core/errors/describe.js';
-import { decodeTextFile, toFileText } from '../../core/util/text-file.js';
+import { decodeTextFile } from '../../core/util/utf8.js';
 import { UsageError } from '../shared/cli-io.js';
 
 export interface InputPayload {
@@ -33,24 +33,11 @@ export function parsePayloads(bytes: Buffer, source: string): InputPayload[] {
   });
 }
 
-/** Files that were concatenated have a byte order mark at the start of each part. */
-const lineBreak = /(?:\r\n?|\n)\uFEFF?/;
-
 function decodeLines(bytes: Buffer, source: string): string[] {
-  const lines = toFileText(bytes).split(lineBreak);
-  // UTF-32, and UTF-16 without a byte order mark, decode to text with NUL characters.
-  const invalid = isDecodable(bytes) ? '\0' : '\uFFFD';
-  const index = lines.findIndex((text) => text.includes(invalid));
-  if (index === -1) return lines;
-  throw new UsageError(`line ${index + 1} of ${source} is not UTF-8 text; nothing was sent. Save it as UTF-8`);
-}
-
-function isDecodable(bytes: Buffer): boolean {
   try {
-    decodeTextFile(bytes, { fatal: true });
-    return true;
-  } catch {
-    return false;
+    return decodeTextFile(bytes).split(/\r\n?|\n/);
+  } catch (error) {
+    throw new UsageError(`${source} cannot be read: ${errorText(error)}; nothing was sent`);
   }
 }
 

@@ -51,7 +51,7 @@ export async function connectEndpoints<Result>(
   const { to, toCreds } = flags;
   const { stanFlags, jetStreamFlags } = splitFlags(flags);
   const stan = await toConnectionOptions(stanFlags);
-  await readFlagFile('--to-creds', toCreds);
+  if (toCreds) await readFlagFile('--to-creds', 'creds', toCreds);
   const jetstream = await toConnectionOptions(jetStreamFlags);
   const { servers, cluster, timeout: timeoutMs } = flags;
   return withEndpoints(

@@ -3,7 +3,8 @@ import { parseDuration } from '../../core/options/durations.js';
 import type { DeclaredFlag, FlagKind } from '../../core/options/flags.js';
 import { parsePath, parseSecret, parseText } from '../../core/options/parse-settings.js';
 import { UsageError } from '../shared/cli-io.js';
-import { parseBoolean, parseCount, parseSize } from '../shared/go-values.js';
+import { parseBoolean } from '../../core/options/parse-settings.js';
+import { parseCount, parseSize } from '../shared/go-values.js';
 import type { ServerSettings } from './server-settings.js';
 import { brokerFlags, commandFlags, limitFlags } from './server-settings.js';
 

@@ -3,17 +3,16 @@ import { parse as parseYaml } from 'yaml';
 import { errorText } from '../../core/errors/describe.js';
 import type { AsyncApiDocument } from '../../asyncapi/create-document.js';
 import { AsyncApiError } from '../../core/errors/stores-and-tools.js';
-import { decodeTextFile } from '../../core/util/text-file.js';
+import { decodeTextFile } from '../../core/util/utf8.js';
 
 /**
  * Reads an AsyncAPI 3 document, as JSON or YAML.
  * @throws AsyncApiError (STAN_ASYNCAPI)
  */
 export async function readDocument(file: string): Promise<AsyncApiDocument> {
-  const text = decodeTextFile(await readFile(file).catch(failedTo(`read ${file}`)), { fatal: false });
   let parsed: unknown;
   try {
-    parsed = parse(text);
+    parsed = parse(decodeTextFile(await readFile(file)));
   } catch (error) {
     return failedTo(`read ${file}`)(error);
   }

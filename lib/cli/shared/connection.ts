@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import { Command, Option } from 'commander';
 import { DirectoryReader } from '../../admin/shared/directory-reader.js';
 import { ChannelList } from '../../admin/shared/channel-list.js';
@@ -33,8 +32,8 @@ import {
 } from '../../core/options/parse-settings.js';
 import { resolveConnectionOptions } from '../../core/options/resolve-server.js';
 import type { ChannelSource } from '../../core/reports/channel-info.js';
-import { toFileText } from '../../core/util/text-file.js';
-import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
+import { readLoginVariables, loginVariables, readLoginFile, toClientOptions } from '../../drivers/login.js';
+import type { LoginFile } from '../../drivers/login.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { jetstream } from '../../jetstream/jetstream.js';
 import { StanMonitoring } from '../../stan-monitoring/index.js';
@@ -223,7 +222,7 @@ export async function toConnectionOptions(flags: ConnectionFlags): Promise<StanC
 function readClientOptions(flags: ConnectionFlags): Promise<Readonly<Record<string, unknown>>> {
   const { user, password, token, creds, tlsCa: ca, tlsCert: cert, tlsKey: key } = flags;
   return toClientOptions({ user, password, token, creds, ca, cert, key }, (part, path) =>
-    readFlagFile(part === 'creds' ? '--creds' : `--tls-${part}`, path),
+    readFlagFile(part === 'creds' ? '--creds' : `--tls-${part}`, part, path),
   );
 }
 
@@ -231,11 +230,8 @@ function readClientOptions(flags: ConnectionFlags): Promise<Readonly<Record<stri
  * Reads a file that a flag names.
  * @throws UsageError that names the flag
  */
-export async function readFlagFile(flag: string, path: string): Promise<string>;
-export async function readFlagFile(flag: string, path: string | undefined): Promise<string | undefined>;
-export async function readFlagFile(flag: string, path: string | undefined): Promise<string | undefined> {
-  if (!path) return undefined;
-  return readFile(path).then(toFileText, (error: unknown) => {
+export function readFlagFile(flag: string, part: LoginFile, path: string): Promise<string> {
+  return readLoginFile(part, path).catch((error: unknown) => {
     throw new UsageError(`${flag} cannot be read: ${describeFileError(path, error)}`);
   });
 }

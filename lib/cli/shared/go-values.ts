@@ -1,4 +1,4 @@
-import { parseText, parseKeyword } from '../../core/options/parse-settings.js';
+import { parseText } from '../../core/options/parse-settings.js';
 
 const unitBytes: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_024 ** 2, G: 1_024 ** 3, T: 1_024 ** 4 };
 
@@ -13,12 +13,4 @@ export function parseCount(text: string): number | undefined {
   const typed = parseText(text);
   const count = Number(typed);
   return /^\d+$/.test(typed) && Number.isSafeInteger(count) ? count : undefined;
-}
-
-/** Accepts the booleans of Go's flag package, plus yes/no and on/off. */
-export function parseBoolean(text: string): boolean | undefined {
-  const word = parseKeyword(text);
-  if (['1', 't', 'true', 'y', 'yes', 'on'].includes(word)) return true;
-  if (['0', 'f', 'false', 'n', 'no', 'off'].includes(word)) return false;
-  return undefined;
 }

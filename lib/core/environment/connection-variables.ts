@@ -1,6 +1,5 @@
-import { readVariable } from './environment.js';
+import { readBoolean, readVariable } from './environment.js';
 import type { Environment } from './environment.js';
-import { parseKeyword } from '../options/parse-settings.js';
 
 /** How to reach JetStream, beyond address and login. STAN has none of these settings. */
 export interface JetStreamAccess {
@@ -25,7 +24,7 @@ export function readJetStreamAccess(env: Environment): JetStreamAccess {
   return {
     jsDomain: readVariable(env, jsDomain.variable),
     inboxPrefix: readVariable(env, inboxPrefix.variable),
-    tlsFirst: !['0', 'false', 'no', 'off'].includes(parseKeyword(readVariable(env, tlsFirst.variable) ?? 'false')),
+    tlsFirst: readBoolean(env, tlsFirst.variable),
   };
 }
 

@@ -1,4 +1,12 @@
-import { parseHttpUrlList, parseKeyword, parsePath, parseSecret, parseText } from '../options/parse-settings.js';
+import { InvalidOptionError } from '../errors/options.js';
+import {
+  parseBoolean,
+  parseHttpUrlList,
+  parseKeyword,
+  parsePath,
+  parseSecret,
+  parseText,
+} from '../options/parse-settings.js';
 
 /** `process.env`, or a test's replacement for it. */
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -18,6 +26,17 @@ export function readSecret(env: Environment, name: string): string | undefined {
 /** Like {@link readVariable}, for a file path. */
 export function readPath(env: Environment, name: string): string | undefined {
   return parsePath(env[name] ?? '') || undefined;
+}
+
+/**
+ * Like {@link readVariable}, for a boolean.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function readBoolean(env: Environment, name: string): boolean {
+  const text = readVariable(env, name) ?? 'false';
+  const value = parseBoolean(text);
+  if (value === undefined) throw new InvalidOptionError(name, 'true or false', text, { owner: 'the environment' });
+  return value;
 }
 
 /** Which broker `NATS_DRIVER` names; `stan` if it is not set. */

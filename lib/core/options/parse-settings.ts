@@ -47,7 +47,15 @@ export function parseKeyword(text: string): string {
  * within a list or an object. Returns the value as it is if the option accepts it, or accepts no conversion of it.
  */
 export function parseSetting(value: unknown, accepts: (value: unknown) => boolean): unknown {
-  return accepts(value) ? value : (listConversions(value).find(accepts) ?? value);
+  if (accepts(value)) return value;
+  const conversions = listConversions(value);
+  // If the option takes numbers, '0' is a number: `maxDeliveries: '0'` must not switch the limit off.
+  if (typeof value === 'string' && !takesNumbers(accepts)) conversions.push(parseBoolean(value) ?? value);
+  return conversions.find(accepts) ?? value;
+}
+
+function takesNumbers(accepts: (value: unknown) => boolean): boolean {
+  return [1, 60_000].some((sample) => accepts(sample) || accepts([sample]));
 }
 
 function listConversions(value: unknown): unknown[] {
@@ -65,14 +73,15 @@ function parseLiteral(value: unknown): unknown {
   if (typeof value !== 'string') return value;
   const text = parseText(value);
   // Not `Number()` alone, which reads an empty string as 0.
-  return /^-?(\d+(_\d+)*(\.\d+)?|\.\d+)$/.test(text) ? Number(text.replaceAll('_', '')) : (parseSwitch(text) ?? value);
+  return /^-?(\d+(_\d+)*(\.\d+)?|\.\d+)$/.test(text) ? Number(text.replaceAll('_', '')) : (parseBoolean(text) ?? value);
 }
 
-/** Parses `true`, `on`, `false` and `off` in any letter case; `undefined` for anything else. */
-export function parseSwitch(text: string): boolean | undefined {
-  const keyword = parseKeyword(text);
-  if (keyword === 'true' || keyword === 'on') return true;
-  return keyword === 'false' || keyword === 'off' ? false : undefined;
+/** Accepts the booleans of Go's flag package, plus yes/no and on/off, in any letter case; `undefined` for anything else. */
+export function parseBoolean(text: string): boolean | undefined {
+  const word = parseKeyword(text);
+  if (['1', 't', 'true', 'y', 'yes', 'on'].includes(word)) return true;
+  if (['0', 'f', 'false', 'n', 'no', 'off'].includes(word)) return false;
+  return undefined;
 }
 
 function withoutQuotes(text: string): string {

@@ -5,7 +5,7 @@ import type { KeyPair } from '@nats-io/nkeys';
 
 import { describeFileError, redactPath } from '../../core/errors/redact.js';
 import { parsePath } from '../../core/options/parse-settings.js';
-import { toFileText } from '../../core/util/text-file.js';
+import { decodeTextFile } from '../../core/util/utf8.js';
 
 /**
  * Creates a function that signs the server's nonce, from the STAN client's options: a `userCreds` file, or a
@@ -63,24 +63,18 @@ function readCredentials(path: string): Credentials {
   const name = `the credentials file "${redactPath(path)}"`;
   let text: string;
   try {
-    text = toFileText(readFileSync(path));
+    text = decodeTextFile(readFileSync(path));
   } catch (error) {
     // eslint-disable-next-line preserve-caught-error -- the cause quotes the path, which may be the secret itself
     throw new Error(`${name} cannot be read: ${describeFileError(path, error)}`);
   }
   const [jwt] = /(?<![\w.-])eyJ[\w-]+\.[\w-]+\.[\w-]+/.exec(text) ?? [];
   const [seed] = /(?<![\w.-])SU[A-Z2-7]{56}(?![\w.-])/.exec(text) ?? [];
-  if (jwt === undefined) throw new Error(`${name} ${explainMissingJwt(text)}`);
+  if (jwt === undefined) throw new Error(`${name} ${text.trim() === '' ? 'is empty' : 'has no user JWT'}`);
   if (seed === undefined) throw new Error(`${name} has no user seed (a key that begins with SU)`);
   try {
     return { jwt, key: fromSeed(Buffer.from(seed)) };
   } catch (cause) {
     throw new Error(`${name} has a damaged seed: ${(cause as Error).message}`, { cause });
   }
-}
-
-function explainMissingJwt(text: string): string {
-  if (text.trim() === '') return 'is empty';
-  const isText = !text.includes('\0') && !text.includes('\uFFFD');
-  return isText ? 'has no user JWT' : 'is not text in UTF-8, or in UTF-16 with a byte order mark';
 }

@@ -2,10 +2,11 @@ import { readFileSync, statSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 
 import { ConnectFailedError } from '../../core/errors/connection.js';
+import { errorText } from '../../core/errors/describe.js';
 import { describeFileError, redactPath } from '../../core/errors/redact.js';
 import { isObject } from '../../core/options/rules.js';
 import { queueMicrotask } from '../../core/util/clock.js';
-import { toFileText } from '../../core/util/text-file.js';
+import { decodeTextFile } from '../../core/util/utf8.js';
 
 const parts = ['ca', 'cert', 'key'] as const;
 
@@ -43,7 +44,7 @@ export function withTlsFiles(servers: readonly string[], options: TlsFileOptions
     try {
       // A pipe, as from a shell's process substitution, can be read only once.
       const regular = files.filter(({ path }) => statSync(path).isFile());
-      const read = regular.map(({ part, path }) => [part, toFileText(readFileSync(path))] as const);
+      const read = regular.map(({ part, path }) => [part, decodePem(part, readFileSync(path))] as const);
       if (read.some(([, text]) => text === '')) return;
       const renewed = { ...contents, ...Object.fromEntries(read) };
       createSecureContext({ ...tls, ...renewed });
@@ -75,19 +76,32 @@ export function describeUnusableTls(tls: unknown): string | undefined {
     const hasFile = typeof path === 'string' && path !== '';
     const given: unknown = (hasFile ? readIfRegular(path) : undefined) ?? options[part];
     if (typeof given !== 'string' && !Buffer.isBuffer(given)) continue;
-    const text = given.toString();
-    if (text.includes('-----BEGIN ')) continue;
     const name = hasFile ? `the TLS file "${redactPath(path)}"` : `connection.tls.${part}`;
-    const convert = `openssl ${part === 'key' ? 'pkey' : 'x509'} -inform DER`;
+    let text: string;
+    try {
+      text = hasFile ? decodePem(part, Buffer.from(given)) : given.toString();
+    } catch (error) {
+      return `${name} cannot be read: ${errorText(error)}`;
+    }
+    if (text.includes('-----BEGIN ')) continue;
     if (text.trim() === '') return `${name} is empty`;
-    return `${name} is not PEM, since it has no "-----BEGIN" line; if it is DER, convert it with "${convert}"`;
+    return `${name} is not PEM, since it has no "-----BEGIN" line; ${describeDerRemedy(part)}`;
   }
   return undefined;
 }
 
-function readIfRegular(path: string): string | undefined {
+/** @throws TypeError if the file is not UTF-8 text */
+export function decodePem(part: Part, bytes: Buffer): string {
+  return decodeTextFile(bytes, `save it as UTF-8, or ${describeDerRemedy(part)}`);
+}
+
+function describeDerRemedy(part: Part): string {
+  return `if it is DER, convert it with "openssl ${part === 'key' ? 'pkey' : 'x509'} -inform DER"`;
+}
+
+function readIfRegular(path: string): Buffer | undefined {
   try {
-    return statSync(path).isFile() ? toFileText(readFileSync(path)) : undefined;
+    return statSync(path).isFile() ? readFileSync(path) : undefined;
   } catch {
     return undefined;
   }
@@ -95,7 +109,7 @@ function readIfRegular(path: string): string | undefined {
 
 function readFirst(servers: readonly string[], part: Part, path: string): string {
   try {
-    return toFileText(readFileSync(path));
+    return decodePem(part, readFileSync(path));
   } catch (error) {
     const reason = `the TLS file "${redactPath(path)}" cannot be read: ${describeFileError(path, error)}`;
     throw new ConnectFailedError(servers, reason, { advice: `check connection.tls.${part}File` });

@@ -1,4 +1,4 @@
-import { parseSwitch } from '../../core/options/parse-settings.js';
+import { parseKeyword } from '../../core/options/parse-settings.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 
 /** Warns about subscription options that are valid but probably a mistake. */
@@ -17,7 +17,7 @@ export function checkHandlerOptions(
         "inbox: { id: 'header' } or version, or open a transaction in the handler",
     );
   for (const option of ['queueGroup', 'durableName'] as const)
-    if (parseSwitch(options[option] ?? '') === false)
+    if (['false', 'off'].includes(parseKeyword(options[option] ?? '')))
       warn(
         `${name} has the string "${options[option] ?? ''}" as its ${option}, which is treated as a name; to switch it off, ` +
           "pass the boolean: value === 'false' ? false : value",

@@ -1,5 +1,4 @@
 import cluster from 'node:cluster';
-import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 
 import { readJetStreamAccess, withJetStreamAccess } from '../../core/environment/connection-variables.js';
@@ -17,8 +16,7 @@ import { Expect, getOptionNames } from '../../core/options/rules.js';
 import { clientOptionGroups, serverOptionGroups } from '../../core/options/server-and-client.js';
 import type { StanClientOptions, StanServerOptions } from '../../core/options/server-and-client.js';
 import { getControlSubject, isServiceName, serviceNameExpected } from '../../core/options/service.js';
-import { toFileText } from '../../core/util/text-file.js';
-import { readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
+import { readLoginFile, readLoginVariables, loginVariables, toClientOptions } from '../../drivers/login.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { StanLag, StanMonitoring } from '../../stan-monitoring/index.js';
 import { isHttpUrls } from '../../stan-monitoring/monitoring-options.js';
@@ -173,7 +171,7 @@ async function loadDriver(option: unknown, env: Environment): Promise<StanDriver
 
 function readLogin(env: Environment): Promise<Readonly<Record<string, unknown>>> {
   return toClientOptions(readLoginVariables(env), (part, path) =>
-    readFile(path).then(toFileText, (cause: unknown) => {
+    readLoginFile(part, path).catch((cause: unknown) => {
       const expected = `a file that can be read (${describeFileError(path, cause)})`;
       throw new InvalidOptionError(loginVariables[part], expected, redactPath(path), { owner: 'the environment' });
     }),

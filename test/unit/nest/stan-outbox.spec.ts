@@ -203,7 +203,7 @@ describe('StanOutbox', () => {
     await start({ store, outbox: false });
     await expect(start({ store })).rejects.toThrow('expected a StanEventStore with openOutbox()');
     await expect(start({ store: undefined })).rejects.toThrow('option "store"');
-    await expect(start({ outbox: 'yes' as never })).rejects.toThrow('expected true or false');
+    await expect(start({ outbox: 'maybe' as never })).rejects.toThrow('expected true or false');
   });
 
   it('keeps its events in the store if a test has replaced the client', async () => {

@@ -117,8 +117,6 @@ describe('nestjs-stan asyncapi check', () => {
     ['JSON', json],
     ['JSON with a byte order mark', `\uFEFF${json}`],
     ['JSON with Windows line endings', json.replaceAll('\n', '\r\n')],
-    ["UTF-16, as PowerShell's > writes it", Buffer.from(`\uFEFF${json}`, 'utf16le')],
-    ['UTF-16, big endian', Buffer.from(`\uFEFF${json}`, 'utf16le').swap16()],
     ['YAML', stringify(document)],
     ['YAML with a byte order mark', `\uFEFF${stringify(document)}`],
     ['YAML with a merged anchor', `x-any: &any\n  type: object\n${stringify(document)}y:\n  <<: *any\n`],
@@ -131,6 +129,8 @@ describe('nestjs-stan asyncapi check', () => {
   it.each([
     ['AsyncAPI 2', '{"asyncapi":"2.6.0"}', /of version 2\.6\.0: convert it first/],
     ['broken JSON', '{"asyncapi":', /cannot read .*JSON/],
+    ['UTF-16', Buffer.from(`\uFEFF${json}`, 'utf16le'), /save it as UTF-8/],
+    ['Windows-1252', Buffer.from('{"asyncapi":"3.0.0","x-sign":"£"}', 'latin1'), /save it as UTF-8/],
     ['broken YAML', 'asyncapi: "3', /cannot read/],
     ['nothing', '', /is not an AsyncAPI 3 document/],
   ])('rejects %s with a one-line error', async (_what, content, reason) => {

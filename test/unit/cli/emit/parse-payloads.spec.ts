@@ -7,13 +7,11 @@ const parse = (input: string | Buffer) =>
 describe.each([
   ['UTF-8', (text: string) => Buffer.from(text)],
   ['UTF-8 with a byte order mark', (text: string) => Buffer.from(`\uFEFF${text}`)],
-  ['UTF-16LE', (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le')],
-  ['UTF-16BE', (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le').swap16()],
 ])('input in %s', (_name, encode) => {
   it.each(['\n', '\r\n', '\r'])('keeps its numbers and strings, with the line end %j', (end) => {
     const indented = ['', '{', '  "id": 1790000000000000001,', '  "list": [', '19.90', ']', '}', ''];
     expect(parse(encode(indented.join(end)))).toEqual([[2, '{"id":1790000000000000001,"list":[19.90]}']]);
-    expect(parse(encode(['{"name": "Zoë  \u2028😀"}', ' ', '\uFEFF[1e400]'].join(end)))).toEqual([
+    expect(parse(encode(['{"name": "Zoë  \u2028😀"}', ' ', '[1e400]'].join(end)))).toEqual([
       [1, '{"name":"Zoë  \u2028😀"}'],
       [3, '[1e400]'],
     ]);
@@ -33,9 +31,12 @@ describe('invalid input', () => {
     expect(() => parse(text)).toThrow(`line ${line} of a.json is not valid JSON`);
   });
 
-  it('in another encoding is rejected with its line', () => {
-    expect(() => parse(Buffer.from('1\n"Müller"', 'latin1'))).toThrow('line 2 of a.json is not UTF-8');
-    expect(() => parse(Buffer.from('{}', 'utf16le'))).toThrow('line 1 of a.json is not UTF-8');
+  it.each([
+    ['Latin-1', Buffer.from('1\n"Müller"', 'latin1')],
+    ['UTF-16', Buffer.from('\uFEFF{}', 'utf16le')],
+    ['UTF-16 without a byte order mark', Buffer.from('{}', 'utf16le')],
+  ])('in %s is rejected', (_name, bytes) => {
+    expect(() => parse(bytes)).toThrow(/a\.json.*save it as UTF-8/);
   });
 
   it('without a value is rejected', () => {

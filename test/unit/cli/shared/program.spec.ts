@@ -1,5 +1,6 @@
 // @module-tag slow
 import { describe, expect, it } from 'vitest';
+import { runCli } from '../../../../lib/cli/run-cli.js';
 import { CommandError } from '../../../../lib/cli/shared/cli-io.js';
 import type { ConnectionFlags } from '../../../../lib/cli/shared/connection.js';
 import {
@@ -68,6 +69,20 @@ describe('the connection flags', () => {
     };
     const { flags } = await run(['--cluster', 'other'], { env });
     expect(flags).toMatchObject({ servers: 'stan:4222', cluster: 'other', driver: 'jetstream', user: 'a', tlsCa: 'f' });
+  });
+
+  it.each([
+    ['n', undefined],
+    ['YES', true],
+  ])('read NATS_TLS_FIRST=%s as %s', async (NATS_TLS_FIRST, expected) => {
+    const { flags } = await run([], { env: { NATS_TLS_FIRST } });
+    expect(flags.tlsFirst).toBe(expected);
+  });
+
+  it('reject any other word in NATS_TLS_FIRST with a usage error', async () => {
+    const io = testIo({ env: { NATS_TLS_FIRST: 'flase' } });
+    expect(await runCli(['channels'], io)).toBe(2);
+    expect(io.err()).toMatch(/^error: .*NATS_TLS_FIRST.*"flase"/);
   });
 
   it('use their defaults if the environment variables are empty', async () => {

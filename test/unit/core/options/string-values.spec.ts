@@ -51,6 +51,7 @@ describe('a number or boolean in a string', () => {
       for (const { option, accepts } of rules)
         for (const value of [true, false, 0.5, 3, 60_000].filter((one) => accepts(one) && !accepts(String(one)))) {
           expect(readKnownOptions(group, { ...base, [option]: String(value) })).toHaveProperty(option, value);
+          if (typeof value === 'number') expect(parseSetting('0', accepts), option).not.toBe(false);
           read.add(option);
         }
     }
@@ -61,6 +62,10 @@ describe('a number or boolean in a string', () => {
     [{ concurrency: ' 5\r' }, { concurrency: 5 }],
     [{ ackWaitMs: '"60_000"' }, { ackWaitMs: 60_000 }],
     [{ sparesOutages: 'TRUE' }, { sparesOutages: true }],
+    [{ sparesOutages: '1' }, { sparesOutages: true }],
+    [{ sparesOutages: 'n' }, { sparesOutages: undefined }],
+    [{ maxDeliveries: 'no' }, { maxDeliveries: undefined }],
+    [{ retry: '0' }, { retry: undefined }],
     [{ retry: 'Off' }, { retry: undefined }],
     [{ backoffMs: '1000, 60000' }, { backoffMs: [1_000, 60_000] }],
     [{ backoffMs: '1000' }, { backoffMs: [1_000] }],
@@ -76,7 +81,8 @@ describe('a number or boolean in a string', () => {
     ['concurrency', '1,000'],
     ['concurrency', '0x10'],
     ['maxDeliveries', '0'],
-    ['sparesOutages', '1'],
+    ['sparesOutages', '2'],
+    ['sparesOutages', 'maybe'],
     ['retry', 'true'],
   ])('is rejected for %s: %j, and shown as it was typed', (option, text) => {
     expect(() => resolveSubscriptionOptions({ [option]: text }, queue)).toThrow(`got "${text}"`);
@@ -114,10 +120,14 @@ describe('the option schedules', () => {
       resolveServerOptions({ ...address, schedules } as never, stanOptionNames).schedules,
     );
 
-  it.each([[{ rates: 'false' }], [{ rates: 'OFF ' }], [{ rates: { expression: 'False' } }], ['false']])(
-    'switches a job off with %j',
-    (schedules) => expect(override(schedules)).toEqual({ ...declared, isOff: true }),
-  );
+  it.each([
+    [{ rates: 'false' }],
+    [{ rates: 'OFF ' }],
+    [{ rates: { expression: 'False' } }],
+    ['false'],
+    ['0'],
+    [{ rates: 'no' }],
+  ])('switches a job off with %j', (schedules) => expect(override(schedules)).toEqual({ ...declared, isOff: true }));
 
   it.each([[{ rates: '' }], [{ rates: 'true' }], [{ rates: { expression: '', timeZone: ' ' } }], [''], ['on']])(
     'keeps the decorator with %j',
