@@ -126,7 +126,7 @@ export class Schedules implements Api.StanAdminSchedules {
     return (await readMessages(driver, subject, { startAt, isLast: () => true }))[0];
   }
 
-  /** A job counts while its durable exists. Instances of earlier releases report their schedules, but store none. */
+  /** A job counts while its durable exists. A running instance's schedule overrides the stored one. */
   private async findJobs(
     channels: readonly ChannelInfo[],
     only: string | undefined,
@@ -163,8 +163,7 @@ export class Schedules implements Api.StanAdminSchedules {
           subject,
           expression: schedule.expression,
           timeZone: schedule.timeZone,
-          // The schedule is stored only after the start, and instances before 0.4.0 do not report the option.
-          noOverlap: running?.noOverlap === true || record?.noOverlap === true,
+          noOverlap: schedule.noOverlap === true,
           state: running === undefined ? unreported : 'active',
           nextDueAt: running?.nextDueAt,
         };

@@ -1,5 +1,3 @@
-import { jetstreamManager } from '@nats-io/jetstream';
-import { connect } from '@nats-io/transport-node';
 import { durableQueue, RetryLaterException } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
@@ -36,20 +34,7 @@ contract(
       const emit = (...entries: string[]) => emitAll(client, subject, entries);
       const untilStarted = (...entries: string[]) => eventually(() => expect(started).toEqual(entries));
       /** Like 459d449: rewrites the ack-wait entry, pulls one event, and does not announce itself. */
-      const joinAsEarlierRelease = async () => {
-        const connection = await connect({ servers: t.broker.url });
-        cleanUpAfterTest(() => connection.close());
-        const { streams, consumers } = await jetstreamManager(connection);
-        const stream = await streams.find(subject);
-        const [{ name, config }] = await consumers.list(stream).next();
-        const metadata = { ...config.metadata, 'nestjs-stan.ack-wait': String(config.ack_wait) };
-        await consumers.update(stream, name, { metadata });
-        const reply = `_INBOX.${fresh('old')}`;
-        connection.subscribe(reply, { callback: (_, message) => void started.push(message.json()) });
-        connection.publish(`$JS.API.CONSUMER.MSG.NEXT.${stream}.${name}`, '{"batch":1}', { reply });
-        await connection.flush();
-      };
-      return { join, joinAsEarlierRelease, hangAt, emit, started, untilStarted };
+      return { join, hangAt, emit, started, untilStarted };
     }
 
     it.each(['the same', 'another'])('come first when the only instance restarts with %s client id', async (id) => {
@@ -73,18 +58,6 @@ contract(
       for (const { proxy } of [first, second]) proxy.refuse();
       await join(undefined, first.clientId);
       await untilStarted('a', 'b', 'c');
-    });
-
-    it.each([0, 1])('stay with a member of an earlier release that has seen %i restarts', async (restarts) => {
-      const { join, joinAsEarlierRelease, emit, untilStarted } = await createGroup();
-      const canary = await join();
-      await canary.close();
-      await joinAsEarlierRelease();
-      if (restarts > 0) await (await join(undefined, canary.clientId)).close();
-      await emit('a', 'b');
-      await untilStarted('a');
-      await join(undefined, canary.clientId);
-      await untilStarted('a', 'b');
     });
 
     it('come first after a crash when the instance took over an idle consumer', async () => {

@@ -126,7 +126,7 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
   'outbox-relay-unknown': {
     severity: 'info',
     title: 'Outbox without a known relay',
-    description: 'An outbox has events of a service that was renamed, or runs a release without heartbeats.',
+    description: 'An outbox has events of a service that was renamed, or whose relay has never run.',
     check: checkUnknownRelay,
   },
 

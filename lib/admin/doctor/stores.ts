@@ -31,7 +31,7 @@ export function checkUnservedOutbox(snapshot: Snapshot): Observation[] {
   return describeUnserved(snapshot, 'stopped', 'no relay of this service is running');
 }
 
-/** Not a warning, because the relays of earlier releases record no heartbeat. */
+/** Not a warning, because events may be added before the first relay of a service starts. */
 export function checkUnknownRelay(snapshot: Snapshot): Observation[] {
   return describeUnserved(snapshot, undefined, 'no relay of this service has ever recorded a heartbeat');
 }

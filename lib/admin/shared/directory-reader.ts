@@ -130,7 +130,7 @@ interface StoredRecord {
 const maxReadMs = 5_000;
 const maxSearchedMessages = 1_000;
 
-/** An earlier release omits the record when it stores a pause, so the last message may lack it. */
+/** A pause that a release before 0.5.0 has stored has no record, so the last message may lack it. */
 async function readRecord(driver: Driver, { subject, events }: ControlState): Promise<StoredRecord> {
   const hasRecord = ({ data }: { readonly data: Buffer }): boolean => parseSubscriptionRecord(data) !== undefined;
   let message = await readLast(driver, subject);

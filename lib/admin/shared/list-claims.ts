@@ -31,7 +31,7 @@ export function listClaims({ channels, records, instances }: ClaimSources): Clai
 }
 
 function listReported({ owner, control, clientId, handlers = [] }: RunningInstance): Claim[] {
-  // Releases before 0.5.0 do not report the name of their service.
+  // A plain `ServerStan` may have a control channel, but no service name.
   const service = isServiceName(owner) ? owner : getServiceOfControl(control);
   if (control === undefined) return [];
   return handlers.flatMap(({ service: group, subject, deadLetterSubject }) => {
@@ -56,7 +56,7 @@ function listByName(channels: readonly ChannelInfo[], instances: readonly Runnin
     });
 }
 
-/** An instance that is starting, or of a release before 0.3.0, reports its groups but not their subjects. */
+/** An instance that is starting reports its groups but not their subjects. */
 function findControl(instances: readonly RunningInstance[], group: string): string {
   const usual = getControlSubject(group);
   const reported = instances.flatMap(({ services, control }) => (services.includes(group) ? (control ?? []) : []));

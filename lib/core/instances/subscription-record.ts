@@ -3,7 +3,7 @@ import { hasTypes, toFields } from './reply-fields.js';
 
 /**
  * A subscription of a service. The broker knows only its group, so a service lists its subscriptions in the field
- * `subscriptions` of its control channel's messages. Releases before 0.5.0 ignore that field, and omit it when they write.
+ * `subscriptions` of its control channel's messages.
  */
 export interface RecordedSubscription {
   /** Omitted for a server that has a control channel, but no service name. */

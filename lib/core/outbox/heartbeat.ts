@@ -1,4 +1,4 @@
-/** A heartbeat is stored as a lease under this prefix, where earlier releases ignore it. */
+/** A heartbeat is stored as a lease under this prefix. */
 const prefix = 'heartbeat of ';
 
 /** The lease that all relays of a service renew, whether or not they are publishing. */

@@ -8,7 +8,7 @@ export interface OutboxAdmin {
   stats(now: number, filter?: OutboxFilter): Promise<ReadonlyMap<string, OutboxStats>>;
   /**
    * Whether each service's relay is running, by its heartbeat or its lease. A service is missing if it has never recorded a
-   * heartbeat, as with an earlier release, and is not publishing at the moment.
+   * heartbeat and is not publishing at the moment.
    */
   relays(): Promise<ReadonlyMap<string, 'running' | 'stopped'>>;
   /** Refused events first, then waiting and delayed ones, each oldest first. */

@@ -13,8 +13,8 @@ import { startRealServer } from '../../support/real-server.js';
 import { collectingLogger, startStanApp, startStanClient } from '../../support/stan-app.js';
 import { eventually } from '../../support/wait.js';
 
-/** What the manual of 0.4.0 asked for, without the right to create streams. Today's list is in faults/permissions. */
-const releasedPermissions = {
+/** Enough to handle and publish events on existing streams. The manual's whole list is in faults/permissions. */
+const minimalPermissions = {
   publish: [
     ...['NAMES', 'INFO.>', 'MSG.GET.>', 'UPDATE.>', 'PURGE.later'].map((name) => `$JS.API.STREAM.${name}`),
     ...['CREATE', 'INFO', 'DELETE', 'MSG.NEXT', 'UNPIN', 'NAMES', 'LIST'].map((name) => `$JS.API.CONSUMER.${name}.>`),
@@ -44,10 +44,10 @@ contract(
       await expect(connecting).rejects.not.toThrow(/clusterId/);
     });
 
-    it('works with only the permissions that 0.4.0 documented, and a custom inboxPrefix', async () => {
+    it('works with minimal permissions, and a custom inboxPrefix', async () => {
       const users = `[
         { user: operator, password: secret }
-        { user: orders, password: secret, permissions: ${JSON.stringify(releasedPermissions)} }
+        { user: orders, password: secret, permissions: ${JSON.stringify(minimalPermissions)} }
       ]`;
       const { url } = await startRealServer({
         kind: 'jetstream',

@@ -5,7 +5,7 @@ import type { GroupPresence } from './group-presence.js';
 
 /**
  * Lets the members that read one consumer hand waiting events to each other. Its messages share the subject of
- * `GroupPresence`, so they need no further permission. They contain no space, so every release of that class ignores them.
+ * `GroupPresence`, so they need no further permission. They contain no space, so that class ignores them.
  */
 export class ConsumerPeers implements GroupPeers {
   /** Stops listening. */

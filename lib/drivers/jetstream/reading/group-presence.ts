@@ -24,8 +24,7 @@ const maxMessageBytes = 64;
  * Every member subscribes to the group's subject, so a request to it gets "no responders" only if there is no other member,
  * not even a frozen one. Members also remember each other, since after a server restart they reconnect one by one.
  *
- * This misses a member that is disconnected or of an earlier release, so it only confirms the consumer's record of its sole
- * reader.
+ * This misses a member that is disconnected, so it only confirms the consumer's record of its sole reader.
  */
 export class GroupPresence {
   readonly subject: string;

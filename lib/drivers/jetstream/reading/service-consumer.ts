@@ -78,7 +78,7 @@ export function getAckWaitMetadata({ ack_wait: ackWaitNs }: Pick<ConsumerLimits,
 
 /**
  * Records the only reader of a queue group's consumer, or that there is none. Any other member erases the record before it
- * reads. Earlier releases do not know the key, but rewrite an ack-wait entry that is spelled differently, which voids it too.
+ * reads. The record counts only if the ack-wait entry ends in `.0`: 1.0.5 requires that, and a stored record may be void.
  */
 export function withSoleReader(config: ConsumerConfig, clientId: string | undefined): ConsumerConfig {
   const { [consumerMetadata.soleReader]: before, ...metadata } = config.metadata ?? {};

@@ -51,7 +51,7 @@ it('only another open member of the same consumer counts as idle', async () => {
   expect(await asking.hasIdleMember()).toBe(true);
 });
 
-it('a large release reaches the other members, in messages that earlier releases ignore', () => {
+it('a large release reaches the other members, in messages that GroupPresence ignores', () => {
   const { join, texts } = createGroup();
   const [sender, receiver] = [join('a', false), join('b', false)];
   const events = Array.from({ length: 1_000 }, (_, index) => ({
