@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
 import { ConflictException, Injectable, NotFoundException } from '@nestjs/common';
 import { StanOutbox } from 'nestjs-stan';
 import { Database } from '../database/database.js';
@@ -9,6 +10,9 @@ import type { PlaceOrder } from './order-requests.js';
 import type { Order } from './order.js';
 import { OrdersRepository } from './orders.repository.js';
 import { TicketCopiesRepository } from './ticket-copies.repository.js';
+
+/** How long a payment waits for `tickets` to confirm the reservation, and how often it checks. */
+const confirmation = { timeoutMs: 5_000, intervalMs: 50 };
 
 /** The operations on orders. Each change and its events are one transaction. */
 @Injectable()
@@ -29,14 +33,21 @@ export class OrdersService {
   }
 
   /** Reserves the ticket, and schedules the order's expiry. */
-  async place({ id = randomUUID(), ticketId, payWithinSeconds = maxPaymentSeconds }: PlaceOrder): Promise<Order> {
+  async place(request: PlaceOrder): Promise<Order> {
+    const { id = randomUUID(), ticketId, payWithinSeconds = maxPaymentSeconds } = request;
     return this.database.transaction(async (transaction) => {
       const ticket = await this.tickets.find(transaction, ticketId);
       if (!ticket) throw new NotFoundException(`there is no ticket ${ticketId} (or its event has not arrived yet)`);
       const { price } = ticket;
       const expiresAt = new Date(Date.now() + payWithinSeconds * 1_000);
       const order: Order = { id, version: 0, status: 'created', ticketId, price, payment: 'unpaid', expiresAt };
-      if (!(await this.orders.insert(transaction, order))) return this.sameOrder(transaction, order);
+      if (!(await this.orders.insert(transaction, order))) return this.sameOrder(transaction, id, request);
+      if (request.price !== undefined && request.price !== price) {
+        throw new ConflictException(
+          `orders has the price ${price.toFixed(2)} for this ticket, not ${request.price.toFixed(2)}: ` +
+            'the price has just changed; try again in a moment',
+        );
+      }
       const turn = await this.tickets.nextTurn(transaction, ticketId);
       await this.outbox.add(transaction, 'order:created', { id, version: 0, ticketId, turn, price }, { key: ticketId });
       await this.outbox.add(transaction, 'order:expired', { id, version: 0, ticketId }, { id, at: expiresAt });
@@ -46,13 +57,12 @@ export class OrdersService {
 
   /** Records the payment and cancels the expiry. Idempotent. */
   async pay(id: string): Promise<Order> {
+    await this.waitForConfirmation(id);
     return this.database.transaction(async (transaction) => {
       const order = await this.locked(transaction, id);
-      if (order.status === 'cancelled') {
-        const reason = order.payment === 'expired' ? 'has expired' : 'was cancelled';
-        throw new ConflictException(`order ${id} ${reason}; order the ticket again`);
-      }
-      if (order.payment === 'paid') return order;
+      if (order.status === 'created' && order.payment === 'paid') return order;
+      assertOpen(order);
+      await this.assertPriceConfirmed(transaction, order);
       const paid: Order = { ...order, payment: 'paid' };
       await this.orders.update(transaction, paid);
       await this.outbox.cancel(transaction, 'order:expired', order.id);
@@ -62,11 +72,12 @@ export class OrdersService {
     });
   }
 
-  /** Idempotent. */
+  /** Idempotent. The shop has no refunds, so a paid order cannot be cancelled. */
   async cancel(id: string): Promise<Order> {
     return this.database.transaction(async (transaction) => {
       const order = await this.locked(transaction, id);
       if (order.status === 'cancelled') return order;
+      if (order.payment === 'paid') throw new ConflictException(`order ${id} is paid, and cannot be cancelled`);
       await this.outbox.cancel(transaction, 'order:expired', order.id);
       return this.release(transaction, order);
     });
@@ -90,11 +101,35 @@ export class OrdersService {
     return cancelled;
   }
 
-  /** A repeated request gets the order that it created; any other is rejected, because the ticket is taken. */
-  private async sameOrder(transaction: Queryable, { id, ticketId }: Order): Promise<Order> {
+  /** A repeated request gets the order that it created; any other is rejected, because its id or its ticket is taken. */
+  private async sameOrder(transaction: Queryable, id: string, { ticketId, price }: PlaceOrder): Promise<Order> {
     const earlier = await this.orders.find(transaction, id);
-    if (earlier?.ticketId === ticketId) return earlier;
-    throw new ConflictException(`ticket ${ticketId} is reserved by another order`);
+    if (!earlier) throw new ConflictException(`ticket ${ticketId} is reserved by another order`);
+    if (earlier.ticketId === ticketId && earlier.price === (price ?? earlier.price)) return earlier;
+    throw new ConflictException(`the id ${id} belongs to an order with another ticket or price; use a new id`);
+  }
+
+  /** A payment that closely follows its order can arrive before the reservation's `ticket:updated`. */
+  private async waitForConfirmation(id: string): Promise<void> {
+    for (const end = performance.now() + confirmation.timeoutMs; performance.now() < end;) {
+      const order = await this.find(id);
+      if (order.payment === 'paid') return;
+      assertOpen(order);
+      if ((await this.tickets.find(this.database, order.ticketId))?.orderId === order.id) return;
+      await delay(confirmation.intervalMs);
+    }
+  }
+
+  /** The order's price came from a copy, which may have been behind. A reserved ticket's price is final. */
+  private async assertPriceConfirmed(transaction: Queryable, { id, ticketId, price }: Order): Promise<void> {
+    const ticket = await this.tickets.find(transaction, ticketId);
+    if (ticket?.orderId !== id)
+      throw new ConflictException(`the reservation of order ${id} is not confirmed yet; try again in a moment`);
+    if (ticket.price !== price) {
+      throw new ConflictException(
+        `the ticket costs ${ticket.price.toFixed(2)}, not ${price.toFixed(2)}; cancel order ${id} and order again`,
+      );
+    }
   }
 
   /** Locked until the transaction ends, so that payment, cancellation and expiry happen one after the other. */
@@ -108,4 +143,11 @@ export class OrdersService {
     if (!order) throw new NotFoundException(`there is no order ${id}`);
     return order;
   }
+}
+
+/** Checks the deadline too, since the event that expires an order can be late, or become a dead letter. */
+function assertOpen({ id, status, payment, expiresAt }: Order): void {
+  const isOverdue = status === 'created' && expiresAt !== null && expiresAt.getTime() <= Date.now();
+  if (payment === 'expired' || isOverdue) throw new ConflictException(`order ${id} has expired, and cannot be paid`);
+  if (status === 'cancelled') throw new ConflictException(`order ${id} was cancelled; order the ticket again`);
 }

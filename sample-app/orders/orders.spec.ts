@@ -42,12 +42,16 @@ afterEach(async () => {
   await harness.close();
 });
 
-/** Emits a ticket as the service `tickets` would, and orders it. */
+/** Orders a ticket, and emits what the service `tickets` would. */
 async function placeOrder(): Promise<Order> {
   const ticketId = randomUUID();
-  await harness.emit('ticket:created', { id: ticketId, version: 0, title: 'Front row', price: 20 });
+  const ticket = { id: ticketId, version: 0, title: 'Front row', price: 20 };
+  await harness.emit('ticket:created', ticket);
   await harness.acked('ticket:created');
-  return harness.get(OrdersService).place({ ticketId });
+  const order = await harness.get(OrdersService).place({ ticketId });
+  await harness.emit('ticket:updated', { ...ticket, version: 1, orderId: order.id });
+  await harness.acked('ticket:updated');
+  return order;
 }
 
 it('cancels an order that is not paid within 15 minutes', async () => {

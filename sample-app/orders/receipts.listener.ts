@@ -6,7 +6,10 @@ import { shop } from '../shared/shop-events.js';
 import type { ShopEvents } from '../shared/shop-events.js';
 import { Mailer } from './mailer.js';
 
-/** Mails a receipt for each payment. */
+/**
+ * Mails a receipt for each payment. No transaction covers a mail, so a duplicate event or a crash before the ack sends
+ * it again. If your mail provider accepts an idempotency key, pass the order's id.
+ */
 @Controller()
 export class ReceiptsListener {
   constructor(

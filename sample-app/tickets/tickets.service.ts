@@ -31,7 +31,7 @@ export class TicketsService {
   async create({ id = randomUUID(), title, price }: CreateTicket): Promise<Ticket> {
     return this.database.transaction(async (transaction) => {
       const ticket: Ticket = { id, version: 0, title, price, orderId: null };
-      if (!(await this.tickets.insert(transaction, ticket))) return this.existing(transaction, id);
+      if (!(await this.tickets.insert(transaction, ticket))) return this.sameTicket(transaction, ticket);
       await this.outbox.add(transaction, 'ticket:created', { id, version: 0, title, price }, { key: id });
       return ticket;
     });
@@ -58,6 +58,13 @@ export class TicketsService {
     const ticket = await this.locked(transaction, ticketId);
     if (ticket.orderId !== orderId) throw new Error(`ticket ${ticketId} is not held by order ${orderId}`);
     await this.change(transaction, { ...ticket, orderId: null });
+  }
+
+  /** A repeated request gets the ticket that it created; a request with other data is rejected. */
+  private async sameTicket(transaction: Queryable, { id, title, price }: Ticket): Promise<Ticket> {
+    const earlier = await this.existing(transaction, id);
+    if (earlier.title === title && earlier.price === price) return earlier;
+    throw new ConflictException(`the id ${id} belongs to a ticket with another title or price; use a new id`);
   }
 
   private async tryReprice(id: string, price: number, version: number | undefined): Promise<Ticket | undefined> {

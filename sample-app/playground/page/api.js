@@ -1,38 +1,35 @@
-/* global document */
+/* global document, AbortSignal */
 
-/** The current problems: of the last action, and of what the page reads continuously. */
-const problems = { action: '', reading: '' };
+const readTimeoutMs = 5000;
 
-/** Sends a request; an error response is shown at the top of the page and thrown. */
+/** Sends a request and throws if it fails. The error stays on the page until the next request succeeds. */
 export async function ask(method, path, body) {
-  const kind = method === 'GET' ? 'reading' : 'action';
   const response = await fetch(`/api/${path}`, {
     method,
     ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
   }).catch(() => undefined);
-  if (!response) return fail(kind, 'the shop is not responding: is npm start still running?');
+  if (!response) return fail('the shop is not responding: is npm start still running?');
   const content = await response.json().catch(() => undefined);
-  if (!response.ok)
-    return fail(kind, [content?.message ?? `the shop responded with ${response.status}`].flat().join('; '));
-  // The error of an action stays until the next action; a successful read does not clear it.
-  showProblem(kind, '');
+  if (!response.ok) return fail([content?.message ?? `the shop responded with ${response.status}`].flat().join('; '));
+  showProblem('');
   return content;
 }
 
-/** The page is connected again. */
-export function forgetProblems() {
-  for (const kind of Object.keys(problems)) showProblem(kind, '');
+/** For what the page reads continuously: returns `undefined` if the request fails, and shows no error. */
+export function read(path) {
+  return fetch(`/api/${path}`, { signal: AbortSignal.timeout(readTimeoutMs) })
+    .then((response) => (response.ok ? response.json() : undefined))
+    .catch(() => undefined);
 }
 
-/** Shows a problem at the top of the page; an empty one hides it. */
-function showProblem(kind, text) {
-  problems[kind] = text;
+/** An empty text hides the problem. */
+export function showProblem(text) {
   const place = document.getElementById('problem');
-  place.textContent = problems.action || problems.reading;
-  place.hidden = place.textContent === '';
+  place.textContent = text;
+  place.hidden = text === '';
 }
 
-function fail(kind, message) {
-  showProblem(kind, message);
+function fail(message) {
+  showProblem(message);
   throw new Error(message);
 }

@@ -1,7 +1,7 @@
 /* global document, window, EventSource, localStorage, matchMedia */
-import { ask, forgetProblems } from './api.js';
+import { ask, read, showProblem } from './api.js';
 import { addEntry, clearLanes, drawInstances } from './lanes.js';
-import { drawCountdowns, drawOrders, drawTickets } from './tables.js';
+import { act, drawCountdowns, refresh } from './tables.js';
 
 const examples = [
   ['Concert in the park', 20],
@@ -9,41 +9,26 @@ const examples = [
   ['Football, block C', 42.5],
 ];
 
-let drawing = false;
-let drawAgain = false;
-
-/** Reads from both services and draws the result; only one read runs at a time. */
-async function draw() {
-  drawAgain = true;
-  if (drawing) return;
-  drawing = true;
-  while (drawAgain) {
-    drawAgain = false;
-    const read = ['tickets', 'ticket-copies', 'orders'].map((path) => ask('GET', path).catch(() => undefined));
-    const [tickets, copies, orders] = await Promise.all(read);
-    if (tickets && copies) drawTickets(tickets, copies);
-    if (orders) drawOrders(orders);
-    await new Promise((resolve) => setTimeout(resolve, 80));
-  }
-  drawing = false;
-}
-
 function follow() {
   const stream = new EventSource('/api/flow');
   stream.onopen = () => {
     clearLanes();
     showConnection('live');
-    forgetProblems();
-    void draw();
+    showProblem('');
+    void showSurroundings();
+    void refresh();
   };
-  stream.onerror = () => showConnection('lost');
+  stream.onerror = () => {
+    showConnection('lost');
+    showProblem('the shop is not responding: is npm start still running?');
+  };
   stream.addEventListener('instances', ({ data }) => {
     drawInstances(JSON.parse(data));
-    void draw();
+    void refresh();
   });
   stream.addEventListener('flow', ({ data }) => {
     addEntry(JSON.parse(data));
-    void draw();
+    void refresh();
   });
 }
 
@@ -58,11 +43,12 @@ async function showSurroundings() {
   const { bus, database } = await ask('GET', 'surroundings');
   const place = document.getElementById('surroundings');
   place.textContent = `Event bus: ${bus.url.replace('nats://', '')} (${bus.note}). Postgres: ${database.note.split(',')[0]}.`;
+  document.getElementById('fresh').hidden = !database.fresh;
 }
 
 /** How far each service is behind, by the server's own count. */
 async function showLag() {
-  const lag = await ask('GET', 'lag').catch(() => ({}));
+  const lag = (await read('lag')) ?? {};
   const place = document.getElementById('lag');
   const parts = Object.entries(lag).map(([service, count]) => `${service} ${count}`);
   place.textContent = `Events still to be handled: ${parts.join(', ')}.`;
@@ -79,15 +65,17 @@ document.getElementById('new-ticket').addEventListener('submit', (event) => {
   event.preventDefault();
   const form = event.target;
   const { title, price } = form.elements;
-  void ask('POST', 'tickets', { title: title.value.trim(), price: Number(price.value) }).then(() => {
-    // A second click must not make a second ticket.
+  void act(form, async () => {
+    await ask('POST', 'tickets', { title: title.value.trim(), price: Number(price.value) });
     title.value = '';
     title.focus();
   });
 });
 
-document.getElementById('examples').addEventListener('click', async () => {
-  for (const [title, price] of examples) await ask('POST', 'tickets', { title, price });
+document.getElementById('examples').addEventListener('click', ({ target }) => {
+  void act(target, async () => {
+    for (const [title, price] of examples) await ask('POST', 'tickets', { title, price });
+  });
 });
 
 document.getElementById('theme').addEventListener('click', () => {
@@ -97,8 +85,9 @@ document.getElementById('theme').addEventListener('click', () => {
 });
 
 chooseTheme(localStorage.getItem('theme') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light'));
-void showSurroundings();
 void showLag();
 follow();
+// While the event bus is down, no event announces a change.
+setInterval(refresh, 2000);
 setInterval(drawCountdowns, 250);
 window.addEventListener('unhandledrejection', (event) => event.preventDefault());

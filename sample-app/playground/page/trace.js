@@ -5,7 +5,9 @@ import { createBadge } from './outcomes.js';
 const id = new URLSearchParams(location.search).get('id') ?? '';
 document.documentElement.dataset.theme = localStorage.getItem('theme') ?? '';
 document.getElementById('trace-id').textContent = id;
-for (const entry of await ask('GET', `traces/${encodeURIComponent(id)}`)) addRow(entry);
+const entries = await ask('GET', `traces/${encodeURIComponent(id)}`).catch(() => []);
+document.querySelector('.panel').hidden = entries.length === 0;
+for (const entry of entries) addRow(entry);
 
 function addRow({ at, instance, subject, version, outcome }) {
   const row = document.getElementById('entries').insertRow();

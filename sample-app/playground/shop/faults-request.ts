@@ -1,24 +1,25 @@
-import { IsBoolean, IsInt, IsOptional, Max, Min } from 'class-validator';
+import { IsBoolean, IsInt, Max, Min } from 'class-validator';
+import { Omittable } from '../../service/validate-requests.js';
 
 /** Body of `PATCH /api/instances/:name/faults`; what it does not name stays as it is. */
 export class FaultsRequest {
-  @IsOptional()
+  @Omittable()
   @IsInt()
   @Min(0)
   @Max(20_000)
   readonly slowMs?: number;
 
-  @IsOptional()
+  @Omittable()
   @IsInt()
   @Min(0)
   @Max(100)
   readonly failNext?: number;
 
-  @IsOptional()
+  @Omittable()
   @IsBoolean()
   readonly poison?: boolean;
 
-  @IsOptional()
+  @Omittable()
   @IsBoolean()
   readonly twice?: boolean;
 }

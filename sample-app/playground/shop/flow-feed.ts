@@ -6,7 +6,7 @@ import type { FlowEntry } from '../instance/service-messages.js';
 import { Instances } from './instances.js';
 
 /** How many entries a page shows when it is opened. */
-const remembered = 150;
+export const remembered = 150;
 
 /** Server-sent events for the open pages. */
 @Injectable()

@@ -17,7 +17,7 @@ import type { FlowEntry } from '../instance/service-messages.js';
 import { DeadLetters } from './dead-letters.js';
 import type { DeadLetterView } from './dead-letters.js';
 import { FaultsRequest } from './faults-request.js';
-import { FlowFeed } from './flow-feed.js';
+import { FlowFeed, remembered } from './flow-feed.js';
 import { Instances } from './instances.js';
 import { Lag } from './lag.js';
 import type { LagPerService } from './lag.js';
@@ -50,7 +50,11 @@ export class PageController {
   /** What happened in one trace, as far as it is remembered here. */
   @Get('traces/:id')
   trace(@Param('id') id: string): readonly FlowEntry[] {
-    return this.feed.ofTrace(id);
+    const entries = this.feed.ofTrace(id);
+    if (entries.length > 0) return entries;
+    throw new NotFoundException(
+      `this trace has expired: the playground keeps only its last ${remembered} lines of events, and none after a restart`,
+    );
   }
 
   @Get('dead-letters')

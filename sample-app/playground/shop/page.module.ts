@@ -18,7 +18,7 @@ export class PageModule {
     const { bus, database, instances } = shop;
     const surroundings = new Surroundings(
       { url: withoutCredentials(bus.url), note: bus.note, monitoringUrl: bus.monitoringUrl },
-      { note: database.note },
+      { note: database.note, fresh: shop.fresh },
     );
     return {
       module: PageModule,

@@ -30,6 +30,8 @@ export interface Shop {
   readonly bus: BusPart;
   readonly database: Part;
   readonly databaseUrls: Readonly<Record<ServiceName, string>>;
+  /** Whether the databases were emptied at the start. */
+  readonly fresh: boolean;
   readonly instances: Instances;
   /** Stops the instances, then the event bus, then the database. */
   stop(): Promise<void>;
@@ -56,7 +58,7 @@ export async function startShop(options: ShopOptions): Promise<Shop> {
       await bus.stop();
       await database.stop();
     };
-    return { bus, database, databaseUrls, instances, stop };
+    return { bus, database, databaseUrls, fresh: options.fresh, instances, stop };
   } catch (error) {
     await stopParts();
     throw error;

@@ -2,6 +2,6 @@
 export class Surroundings {
   constructor(
     readonly bus: { readonly url: string; readonly note: string; readonly monitoringUrl: string | undefined },
-    readonly database: { readonly note: string },
+    readonly database: { readonly note: string; readonly fresh: boolean },
   ) {}
 }

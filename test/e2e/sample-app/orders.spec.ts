@@ -26,6 +26,12 @@ describe('the orders service', () => {
     await copies.insert(database, { id, version: 0, title: 'concert', price: 20 });
     return id;
   };
+  /** Places an order, and applies the event with which `tickets` confirms it. */
+  const confirmedOrder = async (ticketId: string, price = 20) => {
+    const order = await orders.place({ ticketId });
+    await copies.replace(database, { id: ticketId, version: 1, title: 'concert', price, orderId: order.id });
+    return order;
+  };
   const outboxOf = async (ticketId: string) => {
     const rows = await readOutbox(database, ticketId);
     return rows.map(({ subject, event }) => `${event.turn} ${subject}`);
@@ -76,7 +82,7 @@ describe('the orders service', () => {
   };
 
   it.each(['pay', 'cancel'] as const)('schedules the expiry of an order, and %s() cancels it', async (action) => {
-    const { id } = await orders.place({ ticketId: await knownTicket() });
+    const { id } = await confirmedOrder(await knownTicket());
     expect(await scheduledExpiries(id)).toBe(1);
     await orders[action](id);
     expect(await scheduledExpiries(id)).toBe(0);
@@ -93,11 +99,37 @@ describe('the orders service', () => {
 
   it('keeps a paid order whose expiry was already published', async () => {
     const ticketId = await knownTicket();
-    const { id } = await orders.place({ ticketId });
+    const { id } = await confirmedOrder(ticketId);
     await orders.pay(id);
     await orders.expire(id);
     expect(await orders.find(id)).toMatchObject({ status: 'created', payment: 'paid' });
     expect(await outboxOf(ticketId)).toEqual(['0 order:created']);
+  });
+
+  it('refuses to cancel a paid order, so its ticket is not sold again', async () => {
+    const ticketId = await knownTicket();
+    const { id } = await confirmedOrder(ticketId);
+    await orders.pay(id);
+    await expect(orders.cancel(id)).rejects.toThrow('is paid, and cannot be cancelled');
+    await expect(orders.place({ ticketId })).rejects.toThrow('is reserved');
+  });
+
+  it('refuses a payment if the order was placed at an outdated price', async () => {
+    const { id } = await confirmedOrder(await knownTicket(), 99);
+    await expect(orders.pay(id)).rejects.toThrow('the ticket costs 99.00, not 20.00');
+    expect(await orders.find(id)).toMatchObject({ payment: 'unpaid' });
+  });
+
+  it('refuses a payment while the reservation is not confirmed', async () => {
+    const { id } = await orders.place({ ticketId: await knownTicket() });
+    await expect(orders.pay(id)).rejects.toThrow('is not confirmed yet');
+  });
+
+  it('returns the original order for a request that is repeated after a price change', async () => {
+    const request = { id: randomUUID(), ticketId: await knownTicket(), price: 20 };
+    const first = await orders.place(request);
+    await copies.replace(database, { id: request.ticketId, version: 1, title: 'concert', price: 90, orderId: null });
+    expect(await orders.place(request)).toEqual(first);
   });
 
   it('rejects an order for a ticket whose event has not arrived', async () => {

@@ -1,11 +1,11 @@
 // @module-tag slow
-import type { Browser, Locator, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';
-import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { eventually } from '../../support/wait.js';
 import type { RunningShop } from './npm-start.js';
 import { startShopProcess } from './npm-start.js';
+import { create, fault, lane, openPageOf, pressed } from './shop-page.js';
 
 describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   let browser: Browser;
@@ -90,7 +90,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await ticket.getByRole('button', { name: 'Order' }).click();
     await shows(newestOrder, /created expires in \d+ s/);
     await newestOrder.getByRole('button', { name: 'Pay' }).click();
-    await shows(newestOrder, /paid Cancel$/);
+    await shows(newestOrder, /paid$/);
     await shows(ticket, /reserved.*v3.*v3/);
   });
 
@@ -244,32 +244,3 @@ const cutOff = `[...document.querySelectorAll('button, input, .chip, .version, .
 const truncatedTitles = `[...document.querySelectorAll('td.name')]
   .filter((cell) => cell.scrollWidth > cell.clientWidth)
   .map((cell) => cell.textContent)`;
-
-/** The shop's page in a profile of its own, closed when the test ends. */
-async function openPageOf(browser: Browser, shop: RunningShop): Promise<Page> {
-  const context = await browser.newContext({ viewport: { width: 1360, height: 1000 }, reducedMotion: 'reduce' });
-  cleanUpAfterTest(() => context.close());
-  const page = await context.newPage();
-  const errors: string[] = [];
-  page.on('pageerror', (error) => errors.push(error.message));
-  cleanUpAfterTest(() => expect(errors).toEqual([]));
-  await page.goto(shop.url);
-  await page.getByRole('status').getByText('live').waitFor();
-  return page;
-}
-
-async function create(page: Page, name: string, price: number): Promise<void> {
-  const form = page.locator('#new-ticket');
-  await form.getByLabel('Title').fill(name);
-  await form.getByLabel('Price').fill(String(price));
-  await form.getByRole('button', { name: 'Create ticket' }).click();
-}
-
-const lane = (page: Page, instance: string) => page.locator(`[data-instance="${instance}"]`);
-const fault = (page: Page, instance: string, name: string) => lane(page, instance).getByRole('button', { name });
-
-async function pressed(button: Locator): Promise<void> {
-  await eventually(async () => expect(await button.getAttribute('aria-pressed')).toBe('true'), {
-    what: 'the switch to be on',
-  });
-}
