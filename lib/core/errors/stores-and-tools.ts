@@ -48,6 +48,31 @@ export class EarlyCommitError extends StanError {
 }
 
 /**
+ * A handler with `inbox` or `version` tried to write, or to begin a transaction, through another connection of the event
+ * store's pool. The statement was not sent, and the run fails even if the handler catches this error.
+ * @publicApi
+ */
+export class OutsideWriteError extends StanError {
+  readonly code = 'STAN_OUTSIDE_WRITE';
+
+  constructor(
+    readonly handler: string,
+    /** Such as `INSERT` or `BEGIN`. */
+    readonly command: string,
+    /** Undefined for `BEGIN`. */
+    readonly table: string | undefined,
+    options?: ErrorOptions,
+  ) {
+    super(
+      `${handler} tried to send ${command}${table === undefined ? '' : ` on ${table}`} outside of its transaction, where a ` +
+        'retry would repeat the write. Write through the transaction from @StanTransaction(), or let injected services join ' +
+        'it with @nestjs-cls/transactional. Wrap a write that should survive a rollback in allowOutsideWrites()',
+      options,
+    );
+  }
+}
+
+/**
  * The event store's transaction was rolled back, although its work did not throw. Usually a handler has rolled it back itself.
  * @publicApi
  */

@@ -1,7 +1,7 @@
 import type { StanEventStore } from '../store/event-store.js';
 import { WarningFilter } from '../util/warning-filter.js';
 
-/** Warns once for each handler and each table to which it writes outside of its transaction. */
+/** Has the store refuse writes outside of a handler's transaction. For those that it cannot refuse, warns once per handler and table. */
 export class EscapedWrites {
   private readonly filters = new Map<string, WarningFilter>();
 
@@ -18,6 +18,7 @@ export class EscapedWrites {
       tx,
       () => (running = handler()),
       (write, table) => this.report(name, write, table),
+      name,
     );
     // A mock of the store does not call the handler.
     if (running === undefined) await handler();
@@ -29,8 +30,7 @@ export class EscapedWrites {
     if (!filter.allows(table)) return;
     this.warn(
       `${name} wrote outside of its transaction (${write}), so a rollback does not undo that write and a retry repeats it: ` +
-        'unless that is intended, write through the transaction. Common causes are an injected repository or client, a nested ' +
-        "store.transaction(), MikroORM's @CreateRequestContext(), and a new context of nestjs-cls",
+        'write through the transaction, or wrap the write in allowOutsideWrites() if that is intended',
     );
   }
 }

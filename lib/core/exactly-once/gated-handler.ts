@@ -15,6 +15,7 @@ import { mergeHeaders } from '../payload/codec.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import type { EntityVersion, StanEventStore, VersionedEntity } from '../store/event-store.js';
 import { withOutboxCalls } from '../store/outbox-calls.js';
+import { withoutWriteWatch } from '../store/transaction-context.js';
 import { backoffDelayMs } from '../util/backoff.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
@@ -161,7 +162,7 @@ export async function inTransaction<T>(
       return work(tx, (handler, delivery) => run(() => withOutboxCalls(tx, handler), delivery));
     };
     try {
-      return await store.transaction(attempt);
+      return await withoutWriteWatch(() => store.transaction(attempt));
     } catch (error) {
       // Neither of these may be repeated at once: the handler's writes have stayed, or it is still running.
       if (hasBegun && (isTransactionError(error) || isUnfinished(error))) throw error;

@@ -3,6 +3,7 @@ import { isObject } from '../options/rules.js';
 import type { StanRateLimiter } from '../options/server-and-client.js';
 import { describeProblem } from '../reports/problems.js';
 import type { Problem, ProblemRegistry, ProblemScope } from '../reports/problems.js';
+import { allowOutsideWrites } from '../store/transaction-context.js';
 import { isDoneWithin, realTimeOf } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
 import type { Limit, LimitUser } from './limit.js';
@@ -125,7 +126,7 @@ const defaultJitter = 0.05;
 /** Asks the limiter for a point. Rejects if it fails for another reason than its quota. */
 async function requestPoint(limiter: StanRateLimiter, name: string, jitter: number): Promise<number | undefined> {
   try {
-    await limiter.consume(name);
+    await allowOutsideWrites(() => limiter.consume(name));
     return undefined;
   } catch (rejection) {
     const waits = listRefusals(rejection).map((refusal) => {

@@ -6,7 +6,7 @@ import type { StanEventStore } from '../../core/store/event-store.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import type { NestModules } from '../patches/registration.js';
 import { StanBatch } from '../stan-batch.js';
-import { requireStore } from './resolve-store.js';
+import { assertHandlerSetup, requireStore } from './resolve-store.js';
 
 /**
  * Prepares the event store at the start if a batch of the app needs it, and returns it. A database that is down or silent does
@@ -19,6 +19,7 @@ export async function prepareBatchStore(
 ): Promise<StanEventStore | undefined> {
   if (options.store === undefined || modules === undefined || !hasInboxBatch(modules)) return undefined;
   const store = requireStore(options, 'the option inbox of a StanBatch');
+  assertHandlerSetup(store);
   const preparing = store.prepare().catch((error: unknown) => {
     if (error instanceof StoreSchemaError || error instanceof NoReplicaSetError) throw error;
   });

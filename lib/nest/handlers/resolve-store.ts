@@ -1,3 +1,4 @@
+import { isError } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { isEventStore } from '../../core/options/server-and-client.js';
@@ -15,7 +16,15 @@ export function resolveStore(
 ): StanEventStore | undefined {
   if (needing === undefined) return undefined;
   const name = needing.options.version === undefined ? 'inbox' : 'version';
-  return requireStore(options, `the option ${name} of ${needing.name}`);
+  const store = requireStore(options, `the option ${name} of ${needing.name}`);
+  assertHandlerSetup(store);
+  return store;
+}
+
+/** Fails if a handler's writes could miss its transaction unnoticed. A deep mock of the store returns no error, but another mock. */
+export function assertHandlerSetup(store: StanEventStore): void {
+  const error = store.getHandlerSetupError?.();
+  if (isError(error)) throw error;
 }
 
 /** STAN does not deduplicate, so the event store decides which instance publishes a due time. */

@@ -29,7 +29,8 @@ export function fromMongo<Session>(client: MongoClientLike<Session>, database?: 
 
 /**
  * Adapter for a mongoose `Connection`. Handlers get a `ClientSession` as their transaction. With
- * `mongoose.set('transactionAsyncLocalStorage', true)`, models use it automatically.
+ * `mongoose.set('transactionAsyncLocalStorage', true)`, models use it automatically. Handlers with `inbox` or `version` start
+ * only if that setting is `true`, or `false` for an app that passes every session by hand.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
@@ -57,6 +58,15 @@ export function fromMongoose<Session>(connection: MongooseConnectionLike<Session
     },
     // Since mongoose 5.10.
     ...(hasMethods(connection, ['transaction']) && { withSession: (work) => withMongooseSession(connection, work) }),
+    getImplicitSessionError: () => {
+      // A stub has no `get()`.
+      if (mongoose?.get === undefined || mongoose.get(implicitSessions) !== undefined) return undefined;
+      const conflict =
+        'is not set, so the models of a handler with inbox or version would write outside of its transaction, and a retry ' +
+        `would repeat those writes; call mongoose.set('${implicitSessions}', true) before the start (mongoose 7.8, 8.5.1 ` +
+        'or later), or set it to false if you pass the session to every operation';
+      return new InvalidOptionError(implicitSessions, 'true or false', undefined, { owner: 'mongoose', conflict });
+    },
     getImplicitSessionWarning: () => {
       if (getStorage() === undefined)
         return (
@@ -69,6 +79,8 @@ export function fromMongoose<Session>(connection: MongooseConnectionLike<Session
     },
   };
 }
+
+const implicitSessions = 'transactionAsyncLocalStorage';
 
 /**
  * Takes the session from `connection.transaction()`, which marks documents as unsaved again if its callback fails. Otherwise
@@ -133,6 +145,8 @@ export interface StanMongo<Session> {
    * this method the session comes from the client.
    */
   withSession?<T>(work: (session: Session) => Promise<T>): Promise<T>;
+  /** Fails the start of handlers with `inbox` or `version` if the app has not chosen how operations get the session. */
+  getImplicitSessionError?(): Error | undefined;
   /** Says what to do if the library could pass the session implicitly, but is not set up to. */
   getImplicitSessionWarning?(): string | undefined;
 }
@@ -159,6 +173,7 @@ export interface MongooseConnectionLike<Session> {
 interface Mongoose {
   readonly version?: string;
   readonly transactionAsyncLocalStorage?: SessionStorage;
+  get?(option: string): unknown;
 }
 
 /** The `AsyncLocalStorage` from which mongoose models read their implicit session. */

@@ -91,6 +91,10 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
       });
   }
 
+  override getHandlerSetupError(): Error | undefined {
+    return this.mongo.getImplicitSessionError?.();
+  }
+
   override getImplicitTransactionWarning(): string | undefined {
     return this.mongo.getImplicitSessionWarning?.();
   }

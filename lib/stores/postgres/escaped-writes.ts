@@ -1,39 +1,21 @@
+import { findWrite } from './find-write.js';
 import { getStatementText } from './query-arguments.js';
 import { transactionContext } from './transaction-context.js';
-import type { OnEscape, WriteWatch } from './transaction-context.js';
-import type { TransactionTracker } from './transaction-tracker.js';
-
-/*
- * A write escapes if a running handler's async context sends it through a connection other than that of its transaction.
- * Postgres's command tag says whether a statement was a write. Nothing about the statement is changed.
- */
-
-export async function watchWrites(
-  tracker: TransactionTracker,
-  handler: () => Promise<void>,
-  onEscape: OnEscape,
-): Promise<void> {
-  const watch: WriteWatch = { tracker, onEscape };
-  try {
-    await transactionContext.run({ tracker, watch }, handler);
-  } finally {
-    watch.onEscape = undefined;
-  }
-}
+import type { WriteWatch } from './write-watch.js';
 
 /**
- * Calls a client's `query()`.
- * @param onEscape - set if the statement would be an escaped write
+ * Calls a client's `query()`, and reports a write that was not refused but shows in Postgres's command tag.
+ * @param watch - set if a running handler sends the statement outside of its transaction
  */
-export function sendWatched(args: unknown[], query: (args: unknown[]) => unknown, onEscape?: OnEscape): unknown {
-  if (onEscape === undefined) return query(bindCallback(args));
+export function sendWatched(args: unknown[], query: (args: unknown[]) => unknown, watch?: WriteWatch): unknown {
+  if (watch === undefined) return query(bindCallback(args));
   const check = (result: unknown): unknown => {
     // Several statements in one string have a result each.
     const results = [result].flat() as ({ readonly command?: string } | undefined)[];
     const command = results.map((one) => one?.command ?? '').find((tag) => writeTags.has(tag));
     if (command === undefined) return result;
-    const table = tablePattern.exec(getStatementText(args[0]))?.[1];
-    onEscape(table === undefined ? command : `${command} on ${table}`, table);
+    const table = findWrite(getStatementText(args[0]))?.table;
+    watch.onEscape(table === undefined ? command : `${command} on ${table}`, table);
     return result;
   };
   const sent = query(bindCallback(args, check));
@@ -53,8 +35,5 @@ export function bindCallback(args: unknown[], onResult?: (result: unknown) => vo
     return transactionContext.run(scope, () => callback.apply(this, outcome) as unknown);
   });
 }
-
-/** Takes only the table from the text, since MikroORM and hand-written SQL put values into it. */
-const tablePattern = /^\s*(?:insert\s+into|update|delete\s+from|merge\s+into)\s+(?:only\s+)?([\w".]{1,130})/i;
 
 const writeTags = new Set(['INSERT', 'UPDATE', 'DELETE', 'MERGE']);

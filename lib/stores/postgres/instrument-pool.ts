@@ -26,7 +26,7 @@ export function instrumentKnexPool(pool: unknown): void {
   instrumentedPools.add(pool);
   pool.on('acquireSuccess', (_eventId: unknown, connection: object) => {
     ignoreErrors(connection);
-    WatchedClient.watch(connection);
+    WatchedClient.watch(connection, pool, 'knex');
   });
   pool.on('release', (connection: KnexConnection) => {
     WatchedClient.release(connection);
@@ -49,7 +49,7 @@ export function watchPgPool(pool: unknown): void {
   // A new client can emit `error` before the promise of `connect()` has resolved, so only `acquire` is early enough.
   pool.on('acquire', (client: object) => {
     ignoreErrors(client);
-    WatchedClient.watch(client, pool);
+    WatchedClient.watch(client, pool, 'pg');
   });
   pool.on('release', (_error: unknown, client: object) => WatchedClient.release(client));
   const target = pool as unknown as {

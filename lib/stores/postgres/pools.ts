@@ -29,6 +29,8 @@ export interface PoolGetter {
   readonly load?: () => Promise<void> | undefined;
   /** Says what to pass if the store cannot protect the pool. */
   readonly getWarning?: () => string | undefined;
+  /** Says why handlers with `inbox` or `version` must not start. */
+  readonly getHandlerError?: () => Error | undefined;
 }
 
 /** By the adapter's functions, so that an adapter with a wrapped function is not bypassed. */

@@ -496,6 +496,19 @@ describeWithMongo('MongoEventStore', () => {
       },
     );
 
+    it('fail the start if transactionAsyncLocalStorage is not set, and leave it unset', async () => {
+      const own = new mongoose.Mongoose();
+      const store = new MongoEventStore(fromMongoose(own.createConnection()));
+      @Controller()
+      class Payments {
+        @StanEventPattern(fresh('a'), { inbox: { id: 'header' } })
+        paid(@Ctx() _context: unknown) {}
+      }
+      const starting = t.app({ controllers: [Payments], server: { store, subscription: durableQueue('shop') } });
+      await expect(starting).rejects.toThrow(/transactionAsyncLocalStorage/);
+      expect(own.get('transactionAsyncLocalStorage')).toBeUndefined();
+    });
+
     it("write in their event's transaction without being passed a session, and find --database finds the event", async () => {
       const own = new mongoose.Mongoose();
       own.set('transactionAsyncLocalStorage', true);

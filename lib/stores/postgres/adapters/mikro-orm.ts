@@ -1,13 +1,16 @@
 import { instrumentPgPool } from '../instrument-pool.js';
 import { wrapKnexPool, wrapPgPool } from '../pools.js';
 import type { PoolGetter } from '../pools.js';
+import type { TransactionTracker } from '../transaction-tracker.js';
 import { createAdapter, readPoolOption } from './adapter.js';
 import type { PoolOption, SqlRow, StanSql } from './adapter.js';
+import { configs, joinRequestContexts } from './mikro-orm-contexts.js';
 import { transact } from './transact.js';
 
 /**
  * Adapter for `MikroORM` with `@mikro-orm/postgresql`. Handlers get a forked `EntityManager`, which is flushed before
- * the commit. An injected `EntityManager` joins the same transaction.
+ * the commit. An injected `EntityManager` joins the same transaction, and in a handler so do `@CreateRequestContext()`
+ * and `@EnsureRequestContext()`.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
@@ -24,14 +27,27 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(
     });
     return (await manager.execute(positional, given, 'all')) as readonly SqlRow[];
   };
-  const begin = <T>(steps: (manager: Manager) => Promise<T>): Promise<T> =>
-    // A literal, because importing the enum would load MikroORM.
-    orm.em.fork().transactional(steps, { isolationLevel: 'read committed' as never });
-  return createAdapter(readPoolOption(options.pool, 'fromMikroOrm()', createPoolGetter(orm)), {
+  const { config } = orm as { readonly config?: unknown };
+  // A stub has no `config`.
+  const canJoin = config === undefined || joinRequestContexts(orm.em);
+  const begin = <T>(steps: (manager: Manager) => Promise<T>, tracker: TransactionTracker): Promise<T> => {
+    configs.set(tracker, config);
+    return orm.em.fork().transactional(steps, { isolationLevel: 'read committed' as never });
+  };
+  const source = readPoolOption(options.pool, 'fromMikroOrm()', createPoolGetter(orm));
+  const getPool = Object.assign(() => source(), {
+    load: () => source.load?.(),
+    getWarning: () => source.getWarning?.() ?? (canJoin ? undefined : otherCopyWarning),
+  });
+  return createAdapter(getPool, {
     transaction: (work) => transact({ begin, query }, work),
     query,
   });
 }
+
+const otherCopyWarning =
+  "fromMikroOrm() cannot load the app's copy of @mikro-orm/core, so methods with @CreateRequestContext() or " +
+  "@EnsureRequestContext() do not join a handler's transaction: install that package in one version, and keep it out of a bundle";
 
 /** MikroORM 6 runs on Knex, and MikroORM 7 on a pg `Pool`, which it replaces when it reconnects. */
 function createPoolGetter(orm: { readonly em: object }): PoolGetter {

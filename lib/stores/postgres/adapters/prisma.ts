@@ -1,10 +1,12 @@
+import { InvalidOptionError } from '../../../core/errors/options.js';
 import { parseSetting } from '../../../core/options/parse-settings.js';
 import { createAdapter, readPoolOption } from './adapter.js';
 import type { SqlRow, StanSql } from './adapter.js';
 import { transact } from './transact.js';
 
 /**
- * Adapter for a `PrismaClient`. Handlers get an interactive transaction. With `PrismaPg`, pass its `pool`.
+ * Adapter for a `PrismaClient`. Handlers get an interactive transaction. Pass the `pool` of `PrismaPg`: handlers with
+ * `inbox` or `version` do not start without it.
  * @publicApi
  */
 export function fromPrisma<Tx extends PrismaTransactionLike>(
@@ -20,11 +22,21 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
   // A wrapper may have only `$transaction`.
   const outside = Reflect.get(prisma, '$queryRawUnsafe') === undefined ? undefined : (prisma as unknown as Tx);
   const { timeout: ms = defaultTimeoutMs } = limits;
-  return createAdapter(readPoolOption(pool, 'fromPrisma()'), {
+  // A test may use a mock or PGlite, which have no pool.
+  const getHandlerError = () =>
+    pool !== undefined || process.env['NODE_ENV'] === 'test' ? undefined : createPoolError();
+  return createAdapter(Object.assign(readPoolOption(pool, 'fromPrisma()'), { getHandlerError }), {
     limit: { setting: 'timeout of fromPrisma()', value: `${ms} ms`, ms },
     transaction: (work) => transact({ begin, query, outside }, work),
     query,
   });
+}
+
+function createPoolError(): InvalidOptionError {
+  const conflict =
+    'is not set, so a handler with inbox or version could write outside of its transaction unnoticed, and a retry would ' +
+    'repeat that write; create a pg Pool, and pass it to both new PrismaPg(pool) and fromPrisma(prisma, { pool })';
+  return new InvalidOptionError('pool', 'a Pool of pg', undefined, { owner: 'fromPrisma()', conflict });
 }
 
 /** Prisma's own default. One that the app has given to `PrismaClient` cannot be read. */
@@ -45,7 +57,7 @@ export interface PrismaTransactionOptions {
   readonly timeout?: number;
   /** How long to wait for a connection. Unit: milliseconds. */
   readonly maxWait?: number;
-  /** The pg `Pool` that was given to `PrismaPg`. Without it no connection is kept free, or closed when in doubt. */
+  /** The pg `Pool` that was given to `PrismaPg`. Required for `inbox` and `version`. */
   readonly pool?: object;
 }
 

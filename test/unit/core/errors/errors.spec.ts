@@ -51,6 +51,11 @@ const table: Partial<Record<base.StanErrorCode, Row>> = {
     retryable: true,
     says: ["committed the event store's transaction", 'the cause', 'leave BEGIN, COMMIT and ROLLBACK to the store'],
   },
+  STAN_OUTSIDE_WRITE: {
+    error: new errors.OutsideWriteError('Payments.paid', 'INSERT', 'audit', { cause }),
+    retryable: false,
+    says: ['Payments.paid', 'INSERT on audit', '@StanTransaction()', 'allowOutsideWrites()'],
+  },
   STAN_TRANSACTION_ROLLED_BACK: {
     error: new errors.TransactionRolledBackError({ cause }),
     retryable: true,

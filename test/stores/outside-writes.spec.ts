@@ -1,14 +1,15 @@
 // @module-tag slow
 import { Controller, UseGuards, UseInterceptors } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
+import { drizzle } from 'drizzle-orm/node-postgres';
 import { ClsGuard, ClsInterceptor } from 'nestjs-cls';
-import { StanBatch, StanEventPattern } from 'nestjs-stan';
+import { allowOutsideWrites, ServerStan, StanBatch, StanEventPattern, StanParked } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { PostgresEventStore, fromPg, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
 import pg from 'pg';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
-import { contract, upTo } from '../support/contract.js';
+import { contract, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { createLibraries } from '../support/postgres/adapters.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
@@ -29,8 +30,14 @@ async function createTable() {
   return { table, read, insert: (name: string) => `INSERT INTO ${table} VALUES ('${name}')` };
 }
 
-describe.each(Object.entries({ ...adapters, 'TransactionHost over Drizzle': hosts['TransactionHost over Drizzle'] }))(
-  'escaped writes with %s',
+const libraries = Object.entries({
+  ...adapters,
+  'TransactionHost over Drizzle': hosts['TransactionHost over Drizzle'],
+});
+
+// Prisma without its pool fails the start instead.
+describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
+  'writes outside of the transaction with %s',
   (name, create) => {
     const open = async (config: pg.PoolConfig = {}) => {
       const sql = await create(postgres.url, { max: 4, ...config });
@@ -46,14 +53,48 @@ describe.each(Object.entries({ ...adapters, 'TransactionHost over Drizzle': host
       return { sql, store, watch, outside, ...(await createTable()) };
     };
 
-    it('are reported with their command and table', async () => {
-      const { sql, store, watch, outside, table, insert } = await open();
-      const expected = (command: string) => (name === 'Prisma without pool' ? [] : [`${command} on ${table}`]);
-      expect(await watch(() => outside(insert('secret')))).toEqual(expected('INSERT'));
-      expect(await watch(() => outside(`DELETE FROM ${table}`))).toEqual(expected('DELETE'));
-      const nested = await watch(() => store.transaction((tx) => sql.query(tx, `UPDATE ${table} SET name = 'a'`, [])));
-      // A host joins the open transaction.
-      expect(nested).toEqual(name.startsWith('TransactionHost') ? [] : expected('UPDATE'));
+    it('are refused with their command and table, and fail the run even if it catches the error', async () => {
+      const { sql, watch, outside, table, insert, read } = await open();
+      const handler = async (tx: unknown) => {
+        await sql.query(tx, insert('own'), []);
+        await outside(insert('secret')).catch(() => undefined);
+      };
+      const error = await watch(handler).catch((thrown: unknown) => thrown);
+      expect(error).toMatchObject({ code: 'STAN_OUTSIDE_WRITE', command: 'INSERT', table });
+      expect(String(error)).not.toContain('secret');
+      await expect(watch(() => outside(`DELETE FROM ${table}`))).rejects.toMatchObject({ command: 'DELETE', table });
+      expect(await read()).toEqual([]);
+    });
+
+    it('are refused in a nested transaction, unless that joins, and its connection returns to the pool', async () => {
+      const { sql, store, watch, insert, read } = await open();
+      const nest = () => watch(() => store.transaction((tx) => sql.query(tx, insert('nested'), [])));
+      const outcomes: unknown[] = [];
+      for (const _ of upTo(5)) outcomes.push(await nest().catch(({ command }) => command));
+      const joins = name.startsWith('TransactionHost');
+      expect(outcomes).toEqual(upTo(5).map(() => (joins ? [] : 'BEGIN')));
+      expect(await read()).toHaveLength(joins ? 5 : 0);
+    });
+
+    it('survive a rollback with allowOutsideWrites()', async () => {
+      const { sql, watch, outside, insert, read } = await open();
+      const handler = async (tx: unknown) => {
+        await sql.query(tx, insert('own'), []);
+        await allowOutsideWrites(() => outside(insert('audit')));
+        throw new Error('a later step fails');
+      };
+      await expect(watch(handler)).rejects.toThrow('a later step fails');
+      expect(await read()).toEqual(['audit']);
+    });
+
+    it('are sent if the run has ended', async () => {
+      const { watch, outside, insert, read } = await open();
+      const ended = latch();
+      let late: Promise<unknown> | undefined;
+      await watch(async () => void (late = ended.promise.then(() => outside(insert('late')))));
+      ended.open();
+      await late;
+      expect(await read()).toEqual(['late']);
     });
 
     // Prisma sends the statements of one tick together, in the async context of the first.
@@ -82,8 +123,7 @@ describe.each(Object.entries({ ...adapters, 'TransactionHost over Drizzle': host
         for (let count = 0; count < 10; count += 1) await outside(insert('request'));
         await store.transaction((tx) => sql.query(tx, insert('request'), []));
       };
-      // Without the pool, the store keeps no connection free for the reads of further handlers.
-      const lanes = name.endsWith('without pool') ? 1 : 5;
+      const lanes = 5;
       const found: string[] = [];
       const handle = async () => {
         for (let count = 0; count < 6; count += 1) found.push(...(await watch(handler)));
@@ -94,26 +134,65 @@ describe.each(Object.entries({ ...adapters, 'TransactionHost over Drizzle': host
   },
 );
 
-it("the store's background work is no escaped write, even if a handler has started it", async () => {
-  const store = new PostgresEventStore(fromPg<pg.PoolClient>(createPool(postgres.url)), { schema: postgres.schema() });
-  await store.prepare();
-  const found: string[] = [];
-  const handler = () => store.prune(0).then(() => undefined);
-  await store.transaction((tx) => store.watchWrites(tx, handler, (write) => found.push(write)));
-  expect(found).toEqual([]);
+describe('a handler on a pg pool', () => {
+  const open = async () => {
+    const pool = createPool(postgres.url, { max: 4 });
+    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
+    await store.prepare();
+    const found: string[] = [];
+    const watch = (handler: () => PromiseLike<unknown>) =>
+      store.transaction((tx) =>
+        store.watchWrites(
+          tx,
+          async () => void (await handler()),
+          (write) => found.push(write),
+        ),
+      );
+    return { pool, store, found, watch, ...(await createTable()) };
+  };
+
+  it("may start the store's own work", async () => {
+    const { store, found, watch } = await open();
+    const parked = new StanParked(store, 'orders');
+    await watch(() => Promise.all([store.prune(0), parked.list(), parked.skip('ticket', 't1', 3)]));
+    expect(found).toEqual([]);
+  });
+
+  it("may write through another store's pool, and is reported", async () => {
+    const [{ found, watch, table, insert }, other] = [await open(), await open()];
+    await watch(() => other.pool.query(insert('other')));
+    expect(found).toEqual([`INSERT on ${table}`]);
+  });
+
+  it('may pass a lazy query to allowOutsideWrites()', async () => {
+    const { pool, found, watch, insert, read } = await open();
+    await watch(() => allowOutsideWrites(() => drizzle(pool).execute(insert('audit'))));
+    expect([found, await read()]).toEqual([[], ['audit']]);
+  });
+
+  it('does not empty the pool if Drizzle keeps each connection whose BEGIN is refused', async () => {
+    const { pool, watch } = await open();
+    for (const _ of upTo(5))
+      await expect(watch(() => drizzle(pool).transaction(async () => undefined))).rejects.toMatchObject({
+        command: 'BEGIN',
+      });
+    await eventually(() => pool.idleCount === pool.totalCount);
+  });
 });
 
 contract('a service', (t) => {
   const inbox = { id: 'header' } as const;
   const start = async (store: PostgresEventStore, controller, subject: string, events: number) => {
     const options = { service: fresh('orders'), store };
-    const { log } = await startServiceApp(t.broker, { options, controllers: [controller] });
+    const { app, log } = await startServiceApp(t.broker, { options, controllers: [controller] });
+    const errors: unknown[] = [];
+    app.get(ServerStan).on('handlerError', ({ error }) => errors.push(error));
     const client = await t.client();
     for (const id of upTo(events)) await client.emitAsync(subject, {}, { id: String(id) });
-    return () => log.filter(({ level }) => level === 'warn').map(({ text }) => text);
+    return { errors, getWarnings: () => log.filter(({ level }) => level === 'warn').map(({ text }) => text) };
   };
 
-  it.each(['handler', 'batch'])('warns once about a %s that writes outside of its transaction', async (kind) => {
+  it.each(['handler', 'batch'])('fails a %s that writes outside of its transaction', async (kind) => {
     const [pool, subject, { insert, read }] = [createPool(postgres.url), fresh('paid'), await createTable()];
     const write = () => pool.query(insert('secret'));
     const batch = new StanBatch((items) => Promise.all(items.map(write)), { inbox });
@@ -125,14 +204,15 @@ contract('a service', (t) => {
       }
     }
     const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
-    const getWarnings = await start(store, Payments, subject, 3);
-    await t.eventually(async () => (await read()).length === 3);
-    expect(getWarnings()).toEqual([expect.stringMatching(/Payments\.paid.*INSERT/)]);
-    expect(getWarnings().join()).not.toContain('secret');
+    const { errors } = await start(store, Payments, subject, 1);
+    await t.eventually(() => errors.length > 0);
+    expect(String(errors[0])).toMatch(/Payments\.paid.*INSERT/);
+    expect(await read()).toEqual([]);
   });
 
-  it('warns once for each of the first ten tables that a handler writes outside of its transaction', async () => {
+  it('warns once for each of the first ten tables that a handler writes through another pool', async () => {
     const [pool, subject] = [createPool(postgres.url), fresh('paid')];
+    fromPg(pool);
     const tables = await Promise.all(upTo(11).map(createTable));
     let runs = 0;
     @Controller()
@@ -146,8 +226,8 @@ contract('a service', (t) => {
         runs += 1;
       }
     }
-    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
-    const getWarnings = await start(store, Payments, subject, 2);
+    const store = new PostgresEventStore(fromPg(createPool(postgres.url)), { schema: postgres.schema() });
+    const { getWarnings } = await start(store, Payments, subject, 2);
     await t.eventually(() => runs === 2);
     expect(getWarnings()).toEqual(
       tables.slice(0, 10).map(({ table }) => expect.stringContaining(`INSERT on ${table}`)),
@@ -174,7 +254,7 @@ contract('a service', (t) => {
         await host.tx.query(insert(`direct ${runs}`));
         await injectedTransactions.get(host)!.query(insert(`injected ${runs}`));
         await host.withTransaction(() => host.tx.query(insert(`joined ${runs}`)));
-        await host.withoutTransaction(() => host.tx.query(insert(`audit ${runs}`)));
+        await allowOutsideWrites(() => host.withoutTransaction(() => host.tx.query(insert(`audit ${runs}`))));
         if (runs === 1) throw new Error('the first run fails');
       }
     }
@@ -188,7 +268,7 @@ contract('a service', (t) => {
   });
 
   it.each(['guard', 'interceptor'])(
-    'warns if a later %s writes through a host that nestjs-cls has emptied',
+    'fails the run if a later %s writes through a host that nestjs-cls has emptied',
     async (kind) => {
       const [dataSource, subject, { insert, read }] = [
         await createDataSource(postgres.url),
@@ -210,9 +290,21 @@ contract('a service', (t) => {
         paid() {}
       }
       const sql = fromTransactionHost(host, fromTypeOrm(dataSource).query);
-      const getWarnings = await start(new PostgresEventStore(sql, { schema: postgres.schema() }), Payments, subject, 1);
-      await eventually(async () => (await read()).length === 1);
-      await eventually(() => expect(getWarnings()).toEqual([expect.stringMatching(/Payments\.paid.*INSERT/)]));
+      const { errors } = await start(new PostgresEventStore(sql, { schema: postgres.schema() }), Payments, subject, 1);
+      await eventually(() => errors.length > 0);
+      expect(errors[0]).toMatchObject({ code: 'STAN_OUTSIDE_WRITE', handler: 'Payments.paid' });
+      expect(await read()).toEqual([]);
     },
   );
+
+  it('fails its start with Prisma without pool, if a handler has inbox', async () => {
+    vi.stubEnv('NODE_ENV', 'production');
+    cleanUpAfterTest(() => vi.unstubAllEnvs());
+    const store = new PostgresEventStore(await adapters['Prisma without pool'](postgres.url), {
+      schema: postgres.schema(),
+    });
+    const [plain, gated] = [{}, { inbox }].map((options) => listenerFor(fresh('paid'), options, () => undefined));
+    await start(store, plain, fresh('paid'), 0);
+    await expect(start(store, gated, fresh('paid'), 0)).rejects.toThrow(/fromPrisma\(prisma, { pool }\)/);
+  });
 });

@@ -1,0 +1,28 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+
+/**
+ * Set within a transaction of the Postgres store. It serves several purposes, since before Node 24 each `AsyncLocalStorage`
+ * slows down every promise of the process.
+ */
+export const storeContext = new AsyncLocalStorage<{ readonly watch?: unknown } | undefined>();
+
+/**
+ * Lets `work` write through other connections of the event store's pool while a handler with `inbox` or `version` is running,
+ * as for an audit log. A rollback does not undo these writes, and a retry repeats them. Statements that use the handler's
+ * transaction stay in it.
+ * @example
+ * ```ts
+ * await allowOutsideWrites(() => this.auditRepository.insert({ action: 'payment attempted' }));
+ * ```
+ * @publicApi
+ */
+export function allowOutsideWrites<T>(work: () => T | PromiseLike<T>): Promise<T> {
+  // Prisma, Drizzle and Knex send a query only when it is awaited.
+  return withoutWriteWatch(async () => await work());
+}
+
+/** For the package's own work, which a handler may call or wake. */
+export function withoutWriteWatch<T>(work: () => T): T {
+  const scope = storeContext.getStore();
+  return scope?.watch === undefined ? work() : storeContext.run({ ...scope, watch: undefined }, work);
+}
