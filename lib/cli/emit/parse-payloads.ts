@@ -1,5 +1,5 @@
-import { replaceWhitespace } from '../../admin/shared/exact-json.js';
 import { errorText } from '../../core/errors/describe.js';
+import { formatCount, formatNumber } from '../../core/util/format.js';
 import { decodeTextFile } from '../../core/util/utf8.js';
 import { UsageError } from '../shared/cli-io.js';
 
@@ -9,41 +9,103 @@ export interface InputPayload {
   readonly data: Buffer;
 }
 
-/**
- * Parses one JSON value, or JSON Lines. Only the whitespace between tokens is removed, so numbers keep their digits.
- * @param source - names the input in errors
- * @throws UsageError that names the first invalid line
- */
-export function parsePayloads(bytes: Buffer, source: string): InputPayload[] {
-  const lines = decodeLines(bytes, source);
-  const filled = lines.flatMap((text, index) => (text.trim() === '' ? [] : { text, line: index + 1 }));
-  const [first, last] = [filled[0], filled.at(-1)];
-  if (first === undefined || last === undefined) throw new UsageError(`${source} is empty; nothing was sent`);
-  // In a value that spans several lines, neither the first nor the last line is valid by itself.
-  const isJsonLines = [first, last].some(({ text }) => findSyntaxError(text) === undefined);
-  const values = isJsonLines ? filled : [{ text: lines.slice(first.line - 1, last.line).join('\n'), line: first.line }];
-  return values.map(({ text, line }) => {
-    const error = findSyntaxError(text);
-    if (error === undefined) return { line, data: Buffer.from(replaceWhitespace(text, '')) };
-    const reason = error.replace(/(?: in JSON)? at position \d+.*|, (?:\.\.\.)?".*/s, '');
-    throw new UsageError(
-      `line ${line + countValidLines(text)} of ${source} is not valid JSON (${reason}); nothing was sent. ` +
-        'Pass one JSON value, or one value per line',
-    );
-  });
+/** Each payload is built when it is read, since millions of them would not fit in a small heap. */
+export interface InputPayloads extends Iterable<InputPayload> {
+  readonly count: number;
 }
 
-function decodeLines(bytes: Buffer, source: string): string[] {
+/**
+ * Checks one JSON value, or JSON Lines. Only the whitespace between tokens is removed, so numbers keep their digits.
+ * @param source - names the input in errors
+ * @param maxBytes - a larger value is rejected without being parsed, which can take 30 times its size
+ * @throws UsageError that names the first invalid line
+ */
+export function parsePayloads(input: Buffer, source: string, maxBytes = Infinity): InputPayloads {
+  const bytes = normalize(input, source);
+  const [first] = readLines(bytes);
+  if (first === undefined) throw new UsageError(`${source} is empty; nothing was sent`);
+  const measure = ({ data }: InputPayload): number => (data.length > maxBytes ? compact(data).length : data.length);
+  // In a value that spans several lines, neither the first nor the last line is valid by itself.
+  const last = { line: 0, data: bytes.subarray(bytes.lastIndexOf(lineFeed) + 1) };
+  const isJsonLines = [first, last].some((one) => measure(one) > maxBytes || findSyntaxError(one.data) === undefined);
+  const whole = { line: first.line, data: bytes.subarray(first.data.byteOffset - bytes.byteOffset) };
+  const readValues = (): Iterable<InputPayload> => (isJsonLines ? readLines(bytes) : [whole]);
+  let count = 0;
+  for (const value of readValues()) {
+    const size = measure(value);
+    if (size > maxBytes)
+      throw new UsageError(
+        `the event on line ${value.line} of ${source} has ${formatCount(size, 'byte')}, but the server accepts ` +
+          `${formatNumber(maxBytes)}; nothing was sent. Shorten it, or raise the server's max_payload`,
+      );
+    if (findSyntaxError(value.data) !== undefined)
+      throw new UsageError(
+        `line ${value.line + countValidLines(value.data)} of ${source} is not valid JSON; nothing was sent. ` +
+          'Pass one JSON value, or one value per line',
+      );
+    count += 1;
+  }
+  return {
+    count,
+    *[Symbol.iterator]() {
+      for (const { line, data } of readValues()) yield { line, data: compact(data) };
+    },
+  };
+}
+
+const [tab, lineFeed, carriageReturn, space, quote, backslash] = [0x09, 0x0a, 0x0d, 0x20, 0x22, 0x5c];
+
+function isWhitespace(byte: number | undefined): boolean {
+  return byte === space || byte === lineFeed || byte === carriageReturn || byte === tab;
+}
+
+/** A copy without a byte order mark or trailing whitespace, in which every line ends with a line feed. */
+function normalize(input: Buffer, source: string): Buffer {
+  let bytes: Buffer;
   try {
-    return decodeTextFile(bytes).split(/\r\n?|\n/);
+    bytes = Buffer.from(decodeTextFile(input));
   } catch (error) {
     throw new UsageError(`${source} cannot be read: ${errorText(error)}; nothing was sent`);
   }
+  for (let at = 0; at < bytes.length; at += 1)
+    if (bytes[at] === carriageReturn && bytes[at + 1] !== lineFeed) bytes[at] = lineFeed;
+  return bytes.subarray(0, bytes.findLastIndex((byte) => !isWhitespace(byte)) + 1);
 }
 
-function findSyntaxError(text: string): string | undefined {
+/** Skips blank lines. */
+function* readLines(bytes: Buffer): Generator<InputPayload, void> {
+  let line = 1;
+  for (let at = 0; at < bytes.length; at += 1) {
+    if (!isWhitespace(bytes[at])) {
+      const end = findLineEnd(bytes, at);
+      yield { line, data: bytes.subarray(at, end) };
+      at = end;
+    }
+    if (bytes[at] === lineFeed) line += 1;
+  }
+}
+
+function findLineEnd(bytes: Buffer, from: number): number {
+  const end = bytes.indexOf(lineFeed, from);
+  return end === -1 ? bytes.length : end;
+}
+
+/** Removes the whitespace between tokens. A regular expression overflows its stack on a string with millions of escapes. */
+function compact(json: Buffer): Buffer {
+  const result = Buffer.allocUnsafe(json.length);
+  let [length, isInString, isEscaped] = [0, false, false];
+  for (let at = 0; at < json.length; at += 1) {
+    const byte = json[at] ?? 0;
+    if (isInString || !isWhitespace(byte)) result[length++] = byte;
+    if (byte === quote && !isEscaped) isInString = !isInString;
+    isEscaped = byte === backslash && !isEscaped;
+  }
+  return result.subarray(0, length);
+}
+
+function findSyntaxError(json: Buffer | string): string | undefined {
   try {
-    JSON.parse(text);
+    JSON.parse(json.toString());
     return undefined;
   } catch (error) {
     return errorText(error);
@@ -51,16 +113,15 @@ function findSyntaxError(text: string): string | undefined {
 }
 
 /** V8 gives no position for an unexpected token, so this bisects for the longest prefix that is merely incomplete. */
-function countValidLines(invalidJson: string): number {
-  const lines = invalidJson.split('\n');
-  let [valid, invalid] = [0, lines.length];
+function countValidLines(invalidJson: Buffer): number {
+  let [valid, invalid] = [-1, invalidJson.length - 1];
   while (invalid - valid > 1) {
-    const count = Math.floor((valid + invalid) / 2);
-    const prefix = `${lines.slice(0, count).join('\n')}\n`;
+    const middle = Math.floor((valid + invalid) / 2);
+    const prefix = invalidJson.toString('utf8', 0, findLineEnd(invalidJson, middle) + 1);
     const error = findSyntaxError(prefix);
     if (error === undefined || error.startsWith('Unexpected end') || error.includes(`at position ${prefix.length}`))
-      valid = count;
-    else invalid = count;
+      valid = middle;
+    else invalid = middle;
   }
-  return valid;
+  return invalidJson.subarray(0, invalid).reduce((count, byte) => count + Number(byte === lineFeed), 0);
 }

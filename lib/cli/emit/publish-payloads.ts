@@ -6,12 +6,12 @@ import type { EmitOutcome } from '../../core/publishing/publisher.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { InterruptedError } from '../shared/cli-io.js';
 import { Progress } from '../shared/progress.js';
-import type { InputPayload } from './parse-payloads.js';
+import type { InputPayloads } from './parse-payloads.js';
 
 interface EmitRequest {
   readonly subject: string;
   readonly headerText: string;
-  readonly payloads: readonly InputPayload[];
+  readonly payloads: InputPayloads;
   readonly timeoutMs: number;
 }
 
@@ -51,7 +51,7 @@ export async function publishPayloads(
       // A resent event may be a duplicate of its own first attempt.
       if (receipt?.duplicate === true && receipt.attempts === 1) result.duplicate = true;
       else result.stored += 1;
-      progress.show(result.stored, payloads.length);
+      progress.show(result.stored, payloads.count);
     }
     return result;
   } finally {

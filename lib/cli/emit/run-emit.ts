@@ -10,7 +10,6 @@ import { addConnectionFlags, withChannels } from '../shared/connection.js';
 import { printJson } from '../shared/output.js';
 import { createProgram, exitCodes, onRun, runProgram, toSubject } from '../shared/program.js';
 import { parsePayloads } from './parse-payloads.js';
-import type { InputPayload } from './parse-payloads.js';
 import { publishPayloads } from './publish-payloads.js';
 import type { EmitResult } from './publish-payloads.js';
 import { readInput } from './read-input.js';
@@ -40,19 +39,18 @@ export function runEmit(argv: readonly string[], io: CliIo): Promise<number> {
     const headers = new Map(header.map(parseHeader));
     const headerText = encodeHeaders(subject, toHeaders(subject, { id, key, headers }));
     const { bytes, source } = await readInput(argument, options.file, io);
-    const payloads = parsePayloads(bytes, source);
-    if (id !== undefined && payloads.length > 1)
-      throw new UsageError(
-        `--id cannot be used with ${formatCount(payloads.length, 'event')}, because events with the same id count ` +
-          'as duplicates. Leave it out, or send one event at a time',
-      );
     return withChannels(options, io, async (_channels, connect) => {
       const { driver } = await connect();
-      assertSizes(payloads, source, driver.maxDataBytes(subject, headerText.length));
+      const payloads = parsePayloads(bytes, source, driver.maxDataBytes(subject, headerText.length));
+      if (id !== undefined && payloads.count > 1)
+        throw new UsageError(
+          `--id cannot be used with ${formatCount(payloads.count, 'event')}, because events with the same id count ` +
+            'as duplicates. Leave it out, or send one event at a time',
+        );
       const wasUnknown = await isUnknownSubject(driver, subject);
       const result = await publishPayloads(driver, { subject, headerText, payloads, timeoutMs }, io);
-      if (options.json === true) printJson(io, toResultJson(subject, payloads.length, result));
-      else printMessage(io.stdout, describeResult(subject, payloads.length, result));
+      if (options.json === true) printJson(io, toResultJson(subject, payloads.count, result));
+      else printMessage(io.stdout, describeResult(subject, payloads.count, result));
       if (result.failure === undefined) return warnIfUnread(driver, subject, wasUnknown, io);
       const { error } = result.failure;
       printMessage(io.stderr, `error: ${toMessage(error)}`);
@@ -67,15 +65,6 @@ function parseHeader(text: string): [name: string, value: string] {
   const [, name, value = ''] = /^([^=:]+)(?:=|: *)(.*)$/s.exec(text) ?? [];
   if (name === undefined) throw new UsageError('--header takes name=value, such as tenant=acme');
   return [name.toLowerCase(), value];
-}
-
-function assertSizes(payloads: readonly InputPayload[], source: string, maxBytes = Infinity): void {
-  const oversized = payloads.find(({ data }) => data.length > maxBytes);
-  if (oversized === undefined) return;
-  throw new UsageError(
-    `the event on line ${oversized.line} of ${source} has ${formatCount(oversized.data.length, 'byte')}, but the ` +
-      `server accepts ${formatNumber(maxBytes)}; nothing was sent. Shorten it, or raise the server's max_payload`,
-  );
 }
 
 function toResultJson(subject: string, total: number, { failure, ...counts }: EmitResult): object {

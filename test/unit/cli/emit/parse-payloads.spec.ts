@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { parsePayloads } from '../../../../lib/cli/emit/parse-payloads.js';
 
 const parse = (input: string | Buffer) =>
-  parsePayloads(Buffer.from(input), 'a.json').map(({ line, data }) => [line, data.toString()]);
+  [...parsePayloads(Buffer.from(input), 'a.json')].map(({ line, data }) => [line, data.toString()]);
 
 describe.each([
   ['UTF-8', (text: string) => Buffer.from(text)],
@@ -41,5 +41,22 @@ describe('invalid input', () => {
 
   it('without a value is rejected', () => {
     expect(() => parse('\uFEFF \r\n')).toThrow('a.json is empty');
+  });
+});
+
+describe('large input', () => {
+  it('keeps a string with millions of escapes', () => {
+    const json = JSON.stringify('a "\n'.repeat(4e6));
+    const [payload] = parsePayloads(Buffer.from(` ${json}`), 'a.json');
+    expect(payload!.data.equals(Buffer.from(json))).toBe(true);
+  });
+
+  it('is measured without its whitespace, and is not parsed if it is too large', () => {
+    const indented = Buffer.from('[\n  1,\n  2\n]');
+    expect(parsePayloads(indented, 'a.json', 5).count).toBe(1);
+    expect(() => parsePayloads(indented, 'a.json', 4)).toThrow(
+      'line 1 of a.json has 5 bytes, but the server accepts 4',
+    );
+    expect(() => parsePayloads(Buffer.from('1\n[[[[[['), 'a.json', 4)).toThrow('line 2 of a.json has 6 bytes');
   });
 });
