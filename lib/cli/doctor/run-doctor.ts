@@ -10,7 +10,7 @@ import type { Finding, StanAdmin } from '../../admin/index.js';
 import { formatShellOption } from '../../core/errors/shell-command.js';
 import { formatGroup } from '../../core/util/format.js';
 import { printUnavailable, withAdmin } from '../shared/admin.js';
-import { CommandError, printLine, printMessage } from '../shared/cli-io.js';
+import { CommandError, printMessage } from '../shared/cli-io.js';
 import { describeMissingOutbox } from '../shared/database.js';
 
 interface DoctorOptions extends ConnectionFlags {
@@ -91,7 +91,7 @@ export function printFindings(findings: readonly Finding[], io: Pick<CliIo, 'std
     if (found.length > maxPerRule) printWorst(name, found, io);
     else for (const finding of found) printFinding(finding, io);
   }
-  if (findings.length === 0) printLine(io.stdout, 'nothing found');
+  if (findings.length === 0) printMessage(io.stdout, 'nothing found');
 }
 
 const maxPerRule = 5;
@@ -102,13 +102,13 @@ function printWorst(rule: string, found: readonly Finding[], io: Pick<CliIo, 'st
   const [worst, ...others] = found.slice(0, worstShown);
   if (worst === undefined) return;
   printFinding(worst, io);
-  for (const other of others) printLine(io.stdout, `${indent}${describe(other)}`);
-  printLine(io.stdout, `${indent}and ${found.length - worstShown} more of the rule "${rule}": see --json`);
+  for (const other of others) printMessage(io.stdout, `${indent}${describe(other)}`);
+  printMessage(io.stdout, `${indent}and ${found.length - worstShown} more of the rule "${rule}": see --json`);
 }
 
 function printFinding(finding: Finding, io: Pick<CliIo, 'stdout'>): void {
-  printLine(io.stdout, `${finding.severity.padEnd(indent.length)}${describe(finding)}`);
-  printLine(io.stdout, `${indent}${finding.remedy}`);
+  printMessage(io.stdout, `${finding.severity.padEnd(indent.length)}${describe(finding)}`);
+  printMessage(io.stdout, `${indent}${finding.remedy}`);
 }
 
 function describe({ subject, service, owner, finding }: Finding): string {

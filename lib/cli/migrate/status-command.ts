@@ -45,7 +45,7 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
     else {
       printStatus(channels, services, io);
       const mismatch = findMismatch(channels);
-      if (mismatch !== undefined) printLine(io.stdout, `warning: ${mismatch.message}`);
+      if (mismatch !== undefined) printMessage(io.stdout, `warning: ${mismatch.message}`);
       const opened = new Set(channels.filter(isOpen).map(({ channel }) => channel.name));
       for (const { clientId, channel } of readers) {
         const what = opened.has(channel)
@@ -53,7 +53,7 @@ export function runStatus(flags: StatusFlags, io: CliIo, steps: NextSteps): Prom
           : 'and "migrate open" waits for it';
         printLine(io.stdout, `${clientId} reads ${channel} from STAN without a durable name, ${what}`);
       }
-      for (const problem of problems) printLine(io.stdout, describeProblem(problem));
+      for (const problem of problems) printMessage(io.stdout, describeProblem(problem));
       if (!isRunning && !channels.every(isCaughtUp)) printLine(io.stdout, noCopier);
       printLine(io.stdout, await suggestNextStep(endpoints, channels, services, steps));
     }

@@ -29,3 +29,19 @@ it('prints only the worst findings of a rule that has thousands, and all finding
     '',
   ]);
 });
+
+it('escapes line breaks in every field of a finding, so that an error cannot forge another', () => {
+  const io = testIo();
+  const text = 'a\nerror    forged';
+  const finding: Finding = {
+    severity: 'error',
+    rule: 'failing',
+    subject: text,
+    service: text,
+    finding: text,
+    remedy: text,
+  };
+  printFindings([finding, ...Array<Finding>(6).fill({ ...finding, rule: 'stalled' })], io);
+  expect(io.out()).toContain(String.raw`a\nerror    forged`);
+  expect(io.out()).not.toMatch(/^error +forged/m);
+});
