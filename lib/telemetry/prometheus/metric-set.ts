@@ -123,8 +123,10 @@ export class MetricSet {
       'max',
     );
     this.unacked = this.gauge('unacked_events', 'Events that were sent and are not acked', lagLabels, lag, 'max');
+    // OpenMetrics drops `_total` from the name of a counter's family, which would then clash with this gauge.
+    const isOpenMetrics = config.registry.contentType.includes('openmetrics');
     this.lost = this.gauge(
-      'lost_events',
+      isOpenMetrics ? 'lost_events_current' : 'lost_events',
       "Events that the channel's limits dropped before they were sent",
       lagLabels,
       lag,

@@ -54,3 +54,17 @@ it.each([
   cleanUpAfterTest(() => metrics.close());
   expect(await registry.metrics()).toContain('# TYPE stan_problems gauge');
 });
+
+it.each([
+  [Registry.PROMETHEUS_CONTENT_TYPE, 'stan_lost_events'],
+  [Registry.OPENMETRICS_CONTENT_TYPE, 'stan_lost_events_current'],
+])('gives each metric family its own name in the format %s', async (contentType, gauge) => {
+  const registry = new Registry();
+  registry.setContentType(contentType as never);
+  const metrics = new StanMetrics({ registry });
+  cleanUpAfterTest(() => metrics.close());
+  const text = await registry.metrics();
+  const names = text.match(/^# TYPE \S+/gm) ?? [];
+  expect(names).toEqual([...new Set(names)]);
+  expect(text).toContain(`# TYPE ${gauge} gauge`);
+});
