@@ -1,4 +1,4 @@
-// Tests the package as npm publishes it: the programs of released versions (test/released), and the part of the contract
+// Tests the package as npm publishes it: the stored data of earlier releases (test/released), and the part of the contract
 // suite below, which uses public names alone. `--tarball FILE` takes a package packed before (check-package.mjs leaves
 // one in .cache/nestjs-stan.tgz); more arguments go to Vitest, and replace the list of test files.
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -35,6 +35,15 @@ async function publishOver(servers: string | string[], options: Partial<StanClie
 
 beforeEach(useEventLoopTime);
 
+it('passes the options in `connection` to the NATS client', async () => {
+  const { url } = await startBroker({});
+  const connection = { pingInterval: 20_000, maxPingOut: 5 };
+  const client = new ClientStan({ clusterId: 'test-cluster', clientId: fresh('publisher'), servers: url, connection });
+  cleanUpAfterTest(() => client.close());
+  await client.connect();
+  expect(client.unwrap()).toMatchObject({ nc: { options: connection } });
+});
+
 describe('user, password and token in a server URL', () => {
   it.each([
     ['user', 'p@ss#1', 'user:p%40ss%231'],

@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { NestFactory } from '@nestjs/core';
-import { ClientStan, ServerStan } from 'nestjs-stan';
+import { ServerStan } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { fresh } from '../support/fresh.js';
@@ -23,23 +23,16 @@ export async function startBroker(options = {}) {
   return broker;
 }
 
-export async function startService(controllers, options, { logger = false, beforeListen = () => undefined } = {}) {
+export async function startService(controllers, options) {
   const server = new ServerStan({ clusterId, clientId: fresh('service'), ...options });
   const app = await NestFactory.createMicroservice(moduleOf({ controllers }), {
     strategy: server,
-    logger,
+    logger: false,
     abortOnError: false,
   });
   cleanUpAfterTest(() => app.close());
-  beforeListen(app);
   await app.listen();
   return { app, server };
-}
-
-export function startClient(options) {
-  const client = new ClientStan({ clusterId, clientId: fresh('client'), ...options });
-  cleanUpAfterTest(() => client.close());
-  return client;
 }
 
 /** A client of node-nats-streaming, without this package. */

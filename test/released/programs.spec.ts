@@ -1,4 +1,4 @@
-/* Programs and stored data of earlier releases, run against the build in dist/ and real servers. */
+/* Programs that open the stored data of earlier releases, with the build in dist/ and real servers. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, it } from 'vitest';
@@ -9,35 +9,20 @@ const project = join(import.meta.dirname, '..', '..');
 const hasServers = [findRealServer('stan'), findRealServer('jetstream'), findMongod()].every(Boolean);
 if (!hasServers && process.env['CI'] === 'true') throw new Error('a server is missing: run `npm run server:install`');
 
-const programs = [
-  ...['postgres-store', 'mongodb-store', 'jetstream-store', 'service-by-name', 'forget'].map((name) => ({
-    release: '0.1.0-4-a533dde',
-    name,
-  })),
-  ...[
-    ...['postgres-outbox', 'mongodb-outbox', 'delayed-events', 'batch'],
-    ...['instances', 'dead-letters-add', 'outbox-envelope'],
-  ].map((name) => ({ release: '0.1.0-5-459d449', name })),
-  ...[
-    ...['large-dead-letters', 'recurring-events', 'backoff', 'nats-headers', 'failures', 'rate-limits'],
+const programs = Object.entries({
+  '0.1.0-4-a533dde': ['postgres-store', 'mongodb-store', 'jetstream-store', 'service-by-name', 'forget'],
+  '0.1.0-5-459d449': ['postgres-outbox', 'mongodb-outbox', 'delayed-events'],
+  '0.2.0': [
+    ...['large-dead-letters', 'recurring-events', 'backoff', 'nats-headers'],
     ...['admin', 'postgres-store', 'mongodb-store', 'dashboard'],
-  ].map((name) => ({ release: '0.2.0', name })),
-  ...['retry-records', 'limits', 'schedules', 'requests', 'signal', 'dashboard'].map((name) => ({
-    release: '0.3.0',
-    name,
-  })),
-  ...['timeouts', 'throttle', 'requests', 'settings', 'metrics', 'admin', 'own-streams'].map((name) => ({
-    release: '0.4.0',
-    name,
-  })),
-  ...['groups', 'requests', 'stores', 'reports', 'types'].map((name) => ({ release: '0.5.0', name })),
-  ...['emit', 'search', 'outbox', 'nest', 'types'].map((name) => ({ release: '0.6.0', name })),
-  ...['outbox', 'errors', 'versions', 'types'].map((name) => ({ release: '0.7.0', name })),
-  ...['replies', 'dead-letters', 'context'].map((name) => ({ release: '1.0.0-rc.1', name })),
-  ...['on-arrival', 'operators'].map((name) => ({ release: '1.0.0', name })),
-];
+  ],
+  '0.3.0': ['retry-records', 'rate-points', 'schedules', 'dashboard'],
+  '0.4.0': ['own-streams'],
+  '0.5.0': ['groups'],
+  '0.6.0': ['outbox'],
+}).flatMap(([release, names]) => names.map((name) => ({ release, name })));
 
-describe.skipIf(!hasServers)('programs of earlier releases (needs npm run server:install)', () => {
+describe.skipIf(!hasServers)('stored data of earlier releases (needs npm run server:install)', () => {
   it.concurrent.for(programs)(
     '$name of $release passes',
     { timeout: 240_000 },

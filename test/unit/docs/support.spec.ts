@@ -16,6 +16,21 @@ describe('the supported versions', () => {
     },
   );
 
+  it.each([
+    ['@nats-io/transport-node', '3.0.0'],
+    ['@opentelemetry/api', '1.3.0'],
+    ['class-transformer', '0.4.0'],
+    ['class-validator', '0.13.0'],
+    ['class-validator-jsonschema', '3.1.0'],
+    ['lmdb', '2.8.5'],
+    ['pg', '8.0.3'],
+    ['prom-client', '13.0.0'],
+    ['reflect-metadata', '0.1.12'],
+    ['rxjs', '7.2.0'],
+  ] as const)('begin for %s at %s, as in the last release', (name, oldest) => {
+    expect(/[\d.]+/.exec(pkg.peerDependencies[name])![0]).toBe(oldest);
+  });
+
   it('have a stack for the oldest Node of the engines', () => {
     expect(stacks.oldest.node).toBe(toMajor(pkg.engines.node));
   });
