@@ -54,13 +54,7 @@ part_nemesis-clusters() {
 
 part_ledgers() {
   run kills env TEST_ROUNDS=3 npx vitest run --project faults-real --project faults-jetstream test/faults/exactly-once
-  # A rolling deploy: one instance of the outbox ledgers runs on 0.5.0.
-  local peer
-  peer=$(mktemp -d)
-  run peer bash -c 'git archive 535a3649 | tar -x -C "$0" && cd "$0" && npm ci && npm run build' "$peer" &&
-    run outbox env OUTBOX_LEDGER_PEER="$peer" npx vitest run --project faults-real --project faults-jetstream \
-      test/faults/outbox-ledger test/faults/commit-order-ledger
-  rm -rf "$peer"
+  run deploy env TEST_ROUNDS=3 npx vitest run --project faults-real --project faults-jetstream test/faults/rolling-deploy
 }
 
 part_grid() { run cells node scripts/release-grid.mjs "${grid_arguments[@]}"; }

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 /** Releases that include commits after their "Release" commit. */
-const finalCommits = { '0.7.0': '6039214fa5eb229a4ed9097edd3db4b322fbf40d' };
+const finalCommits = { '1.0.5': '8851c078f7d1320b6d74b1058fe464a6a12c8a44' };
 
 /** The release that package.json names. A clone may lack its tag, so the commit of release.mjs is also found by subject. */
 export function findLastRelease(root) {

@@ -1,8 +1,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFile, chmod, copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { appendFile, chmod, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { EmbeddedPostgres } from '../../sample-app/database/embedded-postgres.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
@@ -18,8 +18,6 @@ import { rounds } from '../support/scope.js';
 import { retryStart } from '../support/start-retries.js';
 import { eventually } from '../support/wait.js';
 
-/** `OUTBOX_LEDGER_PEER=CHECKOUT` adds runs with an instance from that built checkout of an earlier release, such as 604da4b. */
-const peer = process.env['OUTBOX_LEDGER_PEER'];
 const ordersPerFault = 200 * rounds;
 const patient = { timeoutMs: 120_000, intervalMs: 100 };
 const program = join(import.meta.dirname, '../support/processes/ledger-member.mjs');
@@ -28,18 +26,12 @@ contract(
   'instances that write their events with the COMMIT',
   (t) => {
     const declareTests = (isPooled: boolean) => {
-      const keepsOrder =
-        (checkout?: string) =>
-        async ({ annotate }) => {
-          const { summary, errors } = await run(t, isPooled, checkout);
-          await annotate(JSON.stringify({ ...summary, ...errors }));
-          expect(errors).toEqual({ appliedTwice: 0, lost: 0, outOfOrder: 0, rolledBackButPublished: 0 });
-          expect(Object.keys(summary.ordersByInstance).sort()).toEqual(['other', 'pipelined']);
-        };
-      const title = 'keep the commit order beside an instance';
-      it(`${title} without pipelining`, { timeout: 600_000 }, keepsOrder());
-      if (peer === undefined) it.skip(`${title} of an earlier release (skipped: OUTBOX_LEDGER_PEER is not set)`);
-      else it(`${title} of an earlier release`, { timeout: 600_000 }, keepsOrder(peer));
+      it('keep the commit order beside an instance without pipelining', { timeout: 600_000 }, async ({ annotate }) => {
+        const { summary, errors } = await run(t, isPooled);
+        await annotate(JSON.stringify({ ...summary, ...errors }));
+        expect(errors).toEqual({ appliedTwice: 0, lost: 0, outOfOrder: 0, rolledBackButPublished: 0 });
+        expect(Object.keys(summary.ordersByInstance).sort()).toEqual(['other', 'pipelined']);
+      });
     };
     describe('directly', () => declareTests(false));
     describeWithPgBouncer('through PgBouncer', () => declareTests(true));
@@ -47,19 +39,17 @@ contract(
   { clock: 'real', withoutEmbedded: true },
 );
 
-async function run(t: Contract, isPooled: boolean, checkout?: string) {
+async function run(t: Contract, isPooled: boolean) {
   const directUrl = await startDatabase();
   const databaseUrl = isPooled ? await startPgBouncer(directUrl) : directUrl;
   const [input, output] = [fresh('order'), fresh('accepted')];
   const { url, clusterId } = t.broker;
   const common = { url, clusterId, broker: t.name, service: fresh('orders'), input, output, databaseUrl };
-  const otherProgram = checkout === undefined ? program : await linkProgram(checkout, t.name);
   const starters = {
-    other: () => startMember(otherProgram, { ...common, name: 'other' }),
+    other: () => startMember(program, { ...common, name: 'other' }),
     // PgBouncer before 1.21 has no prepared statements.
     pipelined: () => startMember(program, { ...common, name: 'pipelined', pipeline: true, prepare: !isPooled }),
   };
-  // In this order the earlier release creates the tables, and this one upgrades them while they are in use.
   const instances = { other: await starters.other(), pipelined: await starters.pipelined() };
   const kill = async (name: keyof typeof instances) => {
     const exited = once(instances[name], 'close');
@@ -143,19 +133,6 @@ async function startDatabase(): Promise<string> {
   cleanUpAfterTest(() => postgres.stop());
   await query(postgres.url, 'CREATE TABLE ledger (n int, instance text, events json, transaction xid)');
   return postgres.url;
-}
-
-/** Copies the program into an app whose packages are those of the checkout. The brokers run in parallel, so each has its own. */
-async function linkProgram(checkout: string, broker: string): Promise<string> {
-  const app = join(import.meta.dirname, `../../.cache/ledger-peer-${broker}`);
-  await rm(app, { recursive: true, force: true });
-  await mkdir(join(app, 'node_modules'), { recursive: true });
-  await writeFile(join(app, 'package.json'), '{}');
-  await symlink(resolve(checkout), join(app, 'node_modules/nestjs-stan'));
-  for (const name of ['@nestjs', 'pg', 'reflect-metadata'])
-    await symlink(resolve(checkout, 'node_modules', name), join(app, 'node_modules', name));
-  await copyFile(program, join(app, 'member.mjs'));
-  return join(app, 'member.mjs');
 }
 
 async function startMember(file: string, settings: object) {

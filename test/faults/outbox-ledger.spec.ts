@@ -7,7 +7,6 @@ import type { Contract } from '../support/contract.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
-import { describeWithPgBouncer, startPgBouncer } from '../support/postgres/pgbouncer.js';
 import { query, startReplicatedPostgres } from '../support/postgres/replicated-postgres.js';
 import { bundleProgram } from '../support/processes/bundle.js';
 import { rounds } from '../support/scope.js';
@@ -19,8 +18,6 @@ const isFull = rounds > 1;
 const half = ['kill', 'killBroker', 'kill', 'freeze', 'kill', 'cutDatabase'] as const;
 const faults = isFull ? [...half, ...half] : (['kill', 'killBroker', 'freeze', 'cutDatabase'] as const);
 const postgresFaults = isFull ? (['crash', 'crash', 'failOver', 'crash'] as const) : (['crash', 'failOver'] as const);
-/** `OUTBOX_LEDGER_PEER=CHECKOUT` runs one instance from that built checkout of an earlier release, without `postgresFaults`. */
-const peer = process.env['OUTBOX_LEDGER_PEER'];
 const load = isFull ? { keys: 40, writers: 4, pauseMs: 20 } : { keys: 8, writers: 2, pauseMs: 50 };
 const patient = { timeoutMs: 120_000, intervalMs: 200 };
 
@@ -64,13 +61,6 @@ describe('PostgresEventStore', () => {
     };
   };
   keepsTheLedger(openPostgres);
-  if (peer !== undefined)
-    describeWithPgBouncer('through PgBouncer', () =>
-      keepsTheLedger(async () => {
-        const database = await openPostgres();
-        return { ...database, url: await startPgBouncer(database.url) };
-      }),
-    );
 });
 
 describeWithMongo('MongoEventStore', () => {
@@ -111,10 +101,9 @@ async function run(t: Contract, database: Database) {
   proxied.port = String(proxy.port);
   const { url, clusterId } = t.broker;
   const settings = { url, clusterId, broker: t.name, service: fresh('orders'), subject, ...load };
-  const start = (index: number) =>
-    startWriter({ ...settings, database: { ...database.settings, url: proxied.href } }, index === 1 ? peer : undefined);
-  const instances = await Promise.all([start(0), start(1)]);
-  const cluster = peer === undefined ? database.cluster : undefined;
+  const start = () => startWriter({ ...settings, database: { ...database.settings, url: proxied.href } });
+  const instances = await Promise.all([start(), start()]);
+  const { cluster } = database;
 
   const countCommitted = async () => [...(await database.committed()).values()].flat().length;
   /** Each fault meets writers and relays that are at work. */
@@ -146,7 +135,7 @@ async function run(t: Contract, database: Database) {
       const exited = once(instances[victim]!.child, 'close');
       instances[victim]!.child.kill('SIGKILL');
       await exited;
-      instances[victim] = await start(victim);
+      instances[victim] = await start();
       victim = 1 - victim;
     },
     killBroker: async () => {
@@ -216,10 +205,8 @@ function compare(
   };
 }
 
-async function startWriter(settings: object, checkout?: string) {
-  const file = 'test/support/processes/outbox-writer.mjs';
-  const program =
-    checkout === undefined ? await bundleProgram(join(import.meta.dirname, '../..', file)) : join(checkout, file);
+async function startWriter(settings: object) {
+  const program = await bundleProgram(join(import.meta.dirname, '../support/processes/outbox-writer.mjs'));
   const child = spawn(process.execPath, [program, JSON.stringify(settings)], { stdio: ['pipe', 'pipe', 'inherit'] });
   cleanUpAfterTest(() => child.kill('SIGKILL'));
   const untilPrinted = (word: string) =>

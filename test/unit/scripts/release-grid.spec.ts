@@ -73,9 +73,9 @@ it('the last release is found by its tag, or else by the subject of its commit',
   commit('Release 2.0.0-rc.10');
   expect(findLastRelease(root).commit).toBe(candidate);
 
-  writeFileSync(join(root, 'package.json'), '{"version":"0.7.0"}');
-  commit('Release 0.7.0');
-  expect(findLastRelease(root).commit).toMatch(/^6039214f/);
-  git('tag', 'v0.7.0');
-  expect(findLastRelease(root).commit).toMatch(/^6039214f/);
+  writeFileSync(join(root, 'package.json'), '{"version":"1.0.5"}');
+  commit('Release 1.0.5');
+  expect(findLastRelease(root).commit).toMatch(/^8851c078/);
+  git('tag', 'v1.0.5');
+  expect(findLastRelease(root).commit).toMatch(/^8851c078/);
 });
