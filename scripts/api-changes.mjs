@@ -14,6 +14,19 @@ export function findLostApi(released, today, { fileOf, options }) {
   });
 }
 
+/**
+ * @param {string[]} lost - from `findLostApi()`
+ * @param {string[]} intended - the first line of each intended break
+ * @returns {string[]} the breaks that are not listed, and the entries of the list that are no breaks
+ */
+export function withoutIntendedBreaks(lost, intended) {
+  const firstLines = lost.map((text) => text.split('\n')[0]);
+  return [
+    ...lost.filter((_, at) => !intended.includes(firstLines[at])),
+    ...intended.filter((line) => !firstLines.includes(line)).map((line) => `listed, but not a break: ${line}`),
+  ];
+}
+
 function compareEntryPoints(before, now, file, options) {
   const lost = [];
   const changed = [];

@@ -1,13 +1,14 @@
-// Fails if the public API has lost anything since a release, or exposes types of packages that are not listed below.
-// `test/released/api.txt` is the API of the last release. `--write` replaces it only if the check passes, so it also
-// covers all earlier releases. Reads dist/, so build first.
+// Fails if the public API has lost anything since the last release, or exposes types of packages that are not listed
+// below. `test/released/api.txt` is the API of that release, and `api-breaks.txt` beside it lists the intended breaks.
+// If the check passes, `--write` replaces the first and empties the second. Reads dist/, so build first.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import ts from 'typescript';
-import { findLostApi } from './api-changes.mjs';
+import { findLostApi, withoutIntendedBreaks } from './api-changes.mjs';
 
 const root = join(import.meta.dirname, '..');
 const record = join(root, 'test', 'released', 'api.txt');
+const breaksFile = join(root, 'test', 'released', 'api-breaks.txt');
 const pkg = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** A type from any other package would force it on every user who checks types. */
@@ -48,13 +49,19 @@ const api = entryPoints.map(({ name, file }) => [`# ${name}`, ...describeExports
 const problems = findForeignImports();
 
 const fileOf = (wanted) => entryPoints.find(({ name }) => name === wanted).file;
-problems.push(...findLostApi(readFileSync(record, 'utf8'), api, { fileOf, options }));
+const lost = findLostApi(readFileSync(record, 'utf8'), api, { fileOf, options });
+const intendedBreaks = readFileSync(breaksFile, 'utf8').split('\n').filter(Boolean);
+problems.push(...withoutIntendedBreaks(lost, intendedBreaks));
 for (const problem of problems) console.error(problem);
 if (problems.length > 0) {
   process.exitCode = 1;
 } else {
-  console.log(`public API: ${api.match(/^[a-z]/gm).length} exports, with all that the last release had`);
-  if (process.argv.includes('--write')) writeFileSync(record, api);
+  for (const line of intendedBreaks) console.log(`intended: ${line}`);
+  console.log(`public API: ${api.match(/^[a-z]/gm).length} exports, ${intendedBreaks.length} intended breaks`);
+  if (process.argv.includes('--write')) {
+    writeFileSync(record, api);
+    writeFileSync(breaksFile, '');
+  }
 }
 
 function describeExports(file) {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import ts from 'typescript';
 import { expect, it } from 'vitest';
-import { findLostApi } from '../../../scripts/api-changes.mjs';
+import { findLostApi, withoutIntendedBreaks } from '../../../scripts/api-changes.mjs';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 
 const released = `# shop
@@ -65,3 +65,12 @@ function compare(today) {
   const options = { strict: true, noLib: false, lib: ['lib.es2023.d.ts'], types: [], module: ts.ModuleKind.NodeNext };
   return findLostApi(released, today, { fileOf: () => file, options });
 }
+
+it('accepts only the listed breaks, and reports an entry that is no break', () => {
+  const lost = ['shop: remove is gone', 'shop: modes takes or gives something else\n    was …', 'shop: Ticket is gone'];
+  const intended = ['shop: remove is gone', 'shop: modes takes or gives something else', 'shop: State is gone'];
+  expect(withoutIntendedBreaks(lost, intended)).toEqual([
+    'shop: Ticket is gone',
+    'listed, but not a break: shop: State is gone',
+  ]);
+});
