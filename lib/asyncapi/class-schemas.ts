@@ -3,9 +3,11 @@ import type { PayloadClass } from '../core/payload/schemas.js';
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
 import type { ClassSchemas, JsonSchema } from './json-schema.js';
 import { pointerTo } from './json-schema.js';
+import type { ValidatorMetadata } from './validator-schemas.js';
+import { getDeclaredType, validatorSchemas } from './validator-schemas.js';
 
 /**
- * Converts classes with class-validator decorators. Adds null to `@IsOptional()` properties, which the converter omits.
+ * Converts classes with class-validator decorators.
  * @throws AsyncApiError if class-validator-jsonschema is not installed
  */
 export async function loadClassSchemas(): Promise<ClassSchemas> {
@@ -13,11 +15,6 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
   // Loaded lazily, since a service without classes in its contracts need not install it.
   const validator = await import('class-validator');
   const storage = validator.getMetadataStorage();
-  // Earlier versions record `@IsOptional()` exactly like `@ValidateIf()`.
-  if (!('IS_OPTIONAL' in validator))
-    process.emitWarning(
-      'the AsyncAPI document does not allow null for @IsOptional() properties; that needs class-validator 0.14.2 or later',
-    );
   const transformer = await loadTransformerStorage();
   const names = new Map<PayloadClass, string>();
   const named = new Map<string, JsonSchema>();
@@ -34,22 +31,23 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
     named.set(name, toSchema(type));
     return name;
   };
-  const nestedValidation = ({ target, propertyName }: PropertyMetadata): JsonSchema => {
-    const type =
-      transformer?.findTypeMetadata(target, propertyName)?.typeFunction() ??
-      (Reflect.getMetadata('design:type', target.prototype as object, propertyName) as unknown);
+  const nestedValidation = (metadata: ValidatorMetadata): JsonSchema => {
+    const declared = getDeclaredType(metadata);
+    const type = transformer?.findTypeMetadata(metadata.target, metadata.propertyName)?.typeFunction() ?? declared;
     if (typeof type !== 'function' || builtIns.includes(type)) return {};
-    return { $ref: pointerTo(registerClass(type as PayloadClass)) };
+    const schema = { $ref: pointerTo(registerClass(type as PayloadClass)) };
+    // `@ValidateNested()` checks the items of an array even without `each`.
+    return declared === Array && !metadata.each ? { type: 'array', items: schema } : schema;
   };
   const options = {
     refPointerPrefix: pointerTo(''),
     classValidatorMetadataStorage: storage,
     ...(transformer !== undefined && { classTransformerMetadataStorage: transformer }),
-    // The built-in converter refers to classes by name, and names may clash.
-    additionalConverters: { nestedValidation },
+    // The built-in converter of nested classes refers to them by name, and names may clash.
+    additionalConverters: { ...validatorSchemas, nestedValidation },
   };
   const toSchema = (type: PayloadClass): JsonSchema =>
-    withNull(converter.targetConstructorToSchema(type, options) as JsonSchema, getOptionalProperties(storage, type));
+    allowAbsentValues(converter.targetConstructorToSchema(type, options) as JsonSchema, type, storage);
 
   return {
     toSchema,
@@ -64,12 +62,6 @@ interface Converter {
   validationMetadatasToSchemas(options: object): Readonly<Record<string, object>>;
   /** Includes inherited properties. The other method omits a class that has no decorators of its own. */
   targetConstructorToSchema(type: PayloadClass, options: object): object;
-}
-
-/** A property as class-validator and class-transformer name it. */
-interface PropertyMetadata {
-  readonly target: PayloadClass;
-  readonly propertyName: string;
 }
 
 /** The part of class-transformer's metadata storage that is used here. */
@@ -98,19 +90,28 @@ async function loadTransformerStorage(): Promise<TransformerStorage | undefined>
   return loaded.defaultMetadataStorage;
 }
 
-/** The properties of a class with `@IsOptional()`, inherited ones included. */
-function getOptionalProperties(storage: MetadataStorage, type: PayloadClass): ReadonlySet<string> {
-  const optional = storage
-    .getTargetValidationMetadatas(type, '', false, false)
-    .filter(({ name }) => name === 'isOptional');
-  return new Set(optional.map(({ propertyName }) => propertyName));
-}
+/** These decorators do not check a missing property. */
+const acceptMissing = ['nestedValidation', 'whitelistValidation'];
 
-function withNull(schema: JsonSchema, optional: ReadonlySet<string>): JsonSchema {
+/**
+ * The converter knows no null, and requires every property that has no condition. A property with `@IsOptional()` or
+ * `@ValidateIf()` may be null, and one with an initializer may be missing.
+ */
+function allowAbsentValues(schema: JsonSchema, type: PayloadClass, storage: MetadataStorage): JsonSchema {
   if (typeof schema === 'boolean' || typeof schema['properties'] !== 'object') return schema;
+  const validators = storage.getTargetValidationMetadatas(type, '', false, false);
+  const getKinds = (name: string): string[] =>
+    validators.filter(({ propertyName }) => propertyName === name).map((validator) => validator.type);
   const properties = Object.entries(schema['properties'] as Record<string, object>).map(([name, property]) => [
     name,
-    optional.has(name) ? { anyOf: [property, { type: 'null' }] } : property,
+    getKinds(name).includes('conditionalValidation') ? { anyOf: [property, { type: 'null' }] } : property,
   ]);
-  return { ...schema, properties: Object.fromEntries(properties) as unknown };
+  const defaults = new type() as Readonly<Record<string, unknown>>;
+  const { required: listed = [], ...rest } = schema;
+  const required = (listed as string[]).filter((name) => {
+    // A name without validators comes from `@JSONSchema()` or `@Expose()`.
+    const kinds = getKinds(name);
+    return defaults[name] === undefined && (kinds.length === 0 || kinds.some((kind) => !acceptMissing.includes(kind)));
+  });
+  return { ...rest, properties: Object.fromEntries(properties) as unknown, ...(required.length > 0 && { required }) };
 }

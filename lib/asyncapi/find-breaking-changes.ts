@@ -2,7 +2,7 @@ import { AsyncApiError } from '../core/errors/stores-and-tools.js';
 import type { AsyncApiDocument, AsyncApiOperation } from './create-document.js';
 import { checkInclusion } from './schema-inclusion.js';
 import type { SchemaInDocument } from './schema-inclusion.js';
-import { resolvePointer } from './json-schema.js';
+import { listRefs, resolvePointer } from './json-schema.js';
 import type { JsonSchema } from './json-schema.js';
 
 /**
@@ -86,7 +86,7 @@ function compare(older: AsyncApiDocument, newer: AsyncApiDocument, flow: Flow): 
  */
 function isVersionField(path: string, version: unknown, { schema, document }: SchemaInDocument): boolean {
   const ref = getRef(schema);
-  const described = JSON.stringify(ref === undefined ? schema : resolvePointer(document, ref));
+  const described = JSON.stringify(ref === undefined ? schema : (resolvePointer(document, ref) ?? {}));
   return version !== undefined && described.includes(`${JSON.stringify(path)}:${JSON.stringify({ const: version })}`);
 }
 
@@ -114,15 +114,23 @@ function messagesBySubject(document: AsyncApiDocument, { action, kind }: Flow): 
     found.set(subject, messages);
     const described =
       kind === 'reply' ? getReplies(document, operation, at) : getMessages(document, operation, channel, at);
-    for (const [own, message] of described)
-      messages.push({
-        name: own,
-        document,
-        schema: (message['payload'] ?? {}) as JsonSchema,
-        version: message['x-schema-version'],
-      });
+    for (const [own, message] of described) {
+      const schema = (message['payload'] ?? {}) as JsonSchema;
+      assertBundled(document, schema, `the payload of ${JSON.stringify(own)}`);
+      messages.push({ name: own, document, schema, version: message['x-schema-version'] });
+    }
   }
   return found;
+}
+
+/** A schema in another file may have changed, and cannot be compared. */
+function assertBundled(document: AsyncApiDocument, schema: JsonSchema, at: string): void {
+  // The loop also visits the references that it adds.
+  const refs = new Set(listRefs(schema));
+  for (const ref of refs) {
+    if (!ref.startsWith('#')) throw missing(document, ref, at);
+    for (const next of listRefs(resolvePointer(document, ref))) refs.add(next);
+  }
 }
 
 function getReplies(document: AsyncApiDocument, operation: Part, operationAt: string): [string, Part][] {

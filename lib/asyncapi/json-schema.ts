@@ -79,17 +79,30 @@ export function embed(schema: JsonSchema, name: string, definitions: Definitions
  * version number next to the schema's own properties; in version 1 it omits the field.
  */
 export function withVersion(schema: JsonSchema, field: string, version: number): JsonSchema {
+  const root = detachRecursion(schema);
+  return addVersion(root, root, field, version);
+}
+
+/** Only the payload itself has a version, so a schema that contains itself refers to a copy without one. */
+function detachRecursion(schema: JsonSchema): JsonSchema {
+  if (typeof schema === 'boolean' || !listRefs(schema).includes('#')) return schema;
+  const detached = rewriteRefs(omitDialect(schema), (ref) => (ref === '#' ? '#/definitions/nested' : ref));
+  const { $defs, definitions, ...nested } = asRecord(detached);
+  return { ...nested, $defs, definitions: { ...asRecord(definitions), nested } };
+}
+
+function addVersion(schema: JsonSchema, root: JsonSchema, field: string, version: number): JsonSchema {
   if (typeof schema === 'boolean') return schema;
   const changed: Record<string, unknown> = { ...schema };
   for (const key of ['anyOf', 'oneOf', 'allOf']) {
     const parts = schema[key];
-    if (Array.isArray(parts)) changed[key] = parts.map((part) => withVersion(part as JsonSchema, field, version));
+    if (Array.isArray(parts)) changed[key] = parts.map((part) => addVersion(part as JsonSchema, root, field, version));
   }
   const { $ref, properties, required } = schema;
-  const definition = typeof $ref === 'string' ? resolvePointer(schema, $ref) : undefined;
-  if (definition !== undefined && $ref !== '#') {
+  const definition = typeof $ref === 'string' ? resolvePointer(root, $ref) : undefined;
+  if (definition !== undefined) {
     delete changed['$ref'];
-    return { ...changed, ...(withVersion(definition as JsonSchema, field, version) as object) };
+    return { ...changed, ...(addVersion(definition as JsonSchema, root, field, version) as object) };
   }
   if (['anyOf', 'oneOf', 'allOf'].some((key) => Array.isArray(schema[key])) && properties === undefined) return changed;
   changed['properties'] = { ...asRecord(properties), [field]: { const: version } };
@@ -136,6 +149,13 @@ function decodePercents(part: string): string {
     // The name was not percent-encoded, as in "100%".
     return part;
   }
+}
+
+/** The references in a schema, at any depth. They are not followed. */
+export function listRefs(value: unknown): string[] {
+  return Object.entries(asRecord(value)).flatMap(([key, item]) =>
+    key === '$ref' && typeof item === 'string' ? [item] : listRefs(item),
+  );
 }
 
 function rewriteRefs(value: unknown, rename: (ref: string) => string): unknown {

@@ -7,7 +7,7 @@ import { NestFactory } from '@nestjs/core';
 import { EventPattern, Payload, Transport } from '@nestjs/microservices';
 import { Ajv } from 'ajv';
 import { Type } from 'class-transformer';
-import { IsNumber, IsOptional, IsString, IsUUID, Min, ValidateNested, IS_OPTIONAL } from 'class-validator';
+import { IsNumber, IsOptional, IsString, IsUUID, Min, ValidateNested } from 'class-validator';
 import fc from 'fast-check';
 import {
   defineEvents,
@@ -158,20 +158,7 @@ describe('a generated AsyncAPI document', () => {
     expect(await listQueues(StanModule.forRoot({ service, subscription }))).toEqual(['orders', 'old-name']);
   });
 
-  // eslint-disable-next-line @typescript-eslint/no-unnecessary-condition -- older versions lack this export
-  const marksOptional = IS_OPTIONAL !== undefined;
-
-  it('warns only if class-validator does not mark @IsOptional() properties', async ({ onTestFinished }) => {
-    const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
-    onTestFinished(() => emitWarning.mockRestore());
-    await describeApp();
-    expect(emitWarning.mock.calls.some(([warning]) => String(warning).includes('class-validator 0.14.2'))).toBe(
-      !marksOptional,
-    );
-  });
-
-  it('allows null for @IsOptional() properties, and describes nested classes', async ({ skip }) => {
-    skip(!marksOptional, 'needs class-validator 0.14.2');
+  it('allows null for @IsOptional() properties, and describes nested classes', async () => {
     const { components } = await describeApp();
     const schema = components.schemas['ticket.created.v2'] as { properties: Record<string, JsonSchema> };
     const document = { components, $ref: '#/components/schemas/ticket.created.v2' };
