@@ -96,7 +96,7 @@ const explainedElsewhere = {
   isOutage:
     'Overrides [what counts as an outage](failures.md#recognizing-an-outage), unless it returns `undefined` or throws.',
   singleActive:
-    'Lets only one instance handle events while the others [stand by](delivery.md#singleactive), which extends the order of `lane` to the whole service. Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`.',
+    'Lets only one instance handle events while the others [stand by](delivery.md#singleactive), which extends the order of `lane` to the whole service. Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`. In a queue group, a `lane` without `version` needs an explicit `true` or `false`.',
   id: 'The [event id](../guide/publishing.md#event-id-key-and-headers), a non-empty string.',
   delayMs: '[Delays the event](../guide/delayed-events.md). Not with `at`.',
   at: 'Like `delayMs`, with a date.',

@@ -25,7 +25,12 @@ export async function publishAwaited({ subject, count, requests, event, method, 
 export async function deliver({ client, broker, subject, handler, count, event, hasLanes }) {
   const { subscribe } = await loadClient(client, broker);
   const { onEvent, done } = measureArrivals(count);
-  const options = { subjects: [subject], handler, maxInFlight, ...(hasLanes && { lane: ({ id }) => id }) };
+  const options = {
+    subjects: [subject],
+    handler,
+    maxInFlight,
+    ...(hasLanes && { lane: ({ id }) => id, singleActive: false }),
+  };
   const close = await subscribe(broker, options, onEvent, { count, event });
   const result = await done;
   await keepOpen(close);

@@ -121,7 +121,17 @@ async function startWithin(
   // A STAN broker runs the same handlers, whichever driver the app uses in production.
   const chosen = driver === undefined ? undefined : (getOwnDriver(options) ?? driver);
   if (driver === undefined && options.server?.driver !== undefined) onDriverReplaced();
-  const strategy = new ServerStan({ clusterId, servers: url, clientId, ...options.server, driver: chosen });
+  const { service, subscription } = options.server ?? {};
+  // No deploy interrupts a test, so a module without a service needs no durable.
+  const needsChoice = service === undefined && subscription?.durableName === undefined;
+  const strategy = new ServerStan({
+    clusterId,
+    servers: url,
+    clientId,
+    ...options.server,
+    ...(needsChoice && { subscription: { ...subscription, durableName: false } }),
+    driver: chosen,
+  });
   onServer(strategy);
   if (options.app !== undefined) return options.app({ ...connection, strategy });
   const source = options.module ?? (await options.moduleFor?.(connection));

@@ -57,8 +57,8 @@ const handlers = {
   'concurrency 1': { options: { concurrency: 1 }, orderBy: () => 'all' },
   'concurrency 4': { options: { concurrency: 4 } },
   'maxInFlight 1': { options: { maxInFlight: 1 }, orderBy: () => 'all' },
-  'one lane': { options: { lane: () => 'all' }, orderBy: () => 'all' },
-  'three lanes': { options: { lane: getCustomer }, orderBy: getCustomer },
+  'one lane': { options: { lane: () => 'all', singleActive: false }, orderBy: () => 'all' },
+  'three lanes': { options: { lane: getCustomer, singleActive: false }, orderBy: getCustomer },
   'manual ack': { options: { concurrency: 1, ackMode: 'manual' }, orderBy: () => 'all' },
   onDelivery: { options: { ackMode: 'onDelivery', maxInFlight: 8 }, only: /no timeout/ },
   'onDelivery and concurrency 1': {
@@ -67,7 +67,7 @@ const handlers = {
     only: /no timeout|latency/,
   },
   'onDelivery and three lanes': {
-    options: { ackMode: 'onDelivery', lane: getCustomer },
+    options: { ackMode: 'onDelivery', lane: getCustomer, singleActive: false },
     orderBy: getCustomer,
     only: /no timeout|latency/,
   },
@@ -76,12 +76,12 @@ const handlers = {
   perKey: { options: { perKey: { key: getCustomer, concurrency: 1 } }, needsJetStream: true },
   'rate limit': { options: { rateLimit: { perSecond: 2 } }, needsJetStream: true },
   'lanes and concurrency 2': {
-    options: { lane: getCustomer, concurrency: 2 },
+    options: { lane: getCustomer, singleActive: false, concurrency: 2 },
     orderBy: getCustomer,
     only: /restart|latency|no timeout/,
   },
   'lanes and rate limit': {
-    options: { lane: getCustomer, rateLimit: { perSecond: 10 } },
+    options: { lane: getCustomer, singleActive: false, rateLimit: { perSecond: 10 } },
     orderBy: getCustomer,
     needsJetStream: true,
     only: /restart|latency|no timeout/,

@@ -69,7 +69,11 @@ contract('a client in a Nest app', (t) => {
       const options = clientOptions(t);
       @Module({ imports: [StanModule.register(options)], controllers: [Listener] })
       class AppModule {}
-      const strategy = new ServerStan({ ...clientOptions(t), clientId: fresh('service') });
+      const strategy = new ServerStan({
+        ...clientOptions(t),
+        clientId: fresh('service'),
+        subscription: { durableName: false },
+      });
       const app = await start(kind, AppModule, strategy);
       await app.get(ClientStan, { strict: false }).emitAsync(subject, 1);
       await isRunning.wait();

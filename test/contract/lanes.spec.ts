@@ -136,10 +136,14 @@ contract('lanes', (t) => {
     const subject = fresh('ticket');
     const started: number[] = [];
     let mayEnd = latch();
-    const listener = listenerFor(subject, { ...durableQueue(subject), lane }, async ({ version }: Versioned) => {
-      started.push(version);
-      await mayEnd.promise;
-    });
+    const listener = listenerFor(
+      subject,
+      { ...durableQueue(subject), lane, singleActive: false },
+      async ({ version }: Versioned) => {
+        started.push(version);
+        await mayEnd.promise;
+      },
+    );
     let { server } = await t.app({ controllers: [listener] });
     await emitAll(await t.client(), subject, interleaveEvents(1, 8));
     for (const waiting of [7, 6, 5]) {
@@ -163,7 +167,7 @@ contract('lanes', (t) => {
     const [isRunning, mayEnd] = [latch(), latch()];
     const listener = listenerFor(
       subject,
-      { ...durableQueue(subject), lane, ackWaitMs: 1_000 },
+      { ...durableQueue(subject), lane, singleActive: false, ackWaitMs: 1_000 },
       async (event: Versioned) => {
         order.start(event);
         isRunning.open();

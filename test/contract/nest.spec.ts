@@ -314,6 +314,7 @@ function newServer(t: Contract): ServerStan {
     driver: t.broker.driver,
     clientId: fresh('service'),
     servers: t.broker.url,
+    subscription: { durableName: false },
   });
 }
 

@@ -48,6 +48,7 @@ contract('another transport in the same application', (t) => {
       servers: t.broker.url,
       driver: t.broker.driver,
       clientId: fresh('service'),
+      subscription: { durableName: false },
     });
     const failures: unknown[] = [];
     server.on('handlerError', ({ error }) => failures.push((error as Error).message));

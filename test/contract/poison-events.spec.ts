@@ -38,7 +38,7 @@ const scenarios: readonly Scenario[] = [
   {
     title: 'one bad event at the head of a lane',
     events: 81,
-    options: { lane: (id: number) => (id <= 70 ? 'busy' : String(id)) },
+    options: { lane: (id: number) => (id <= 70 ? 'busy' : String(id)), singleActive: false },
     handler: () => (id) => failIf(id === 0, bug),
     expected: { handled: 80, deadLettered: 1, stuck: 0 },
   },

@@ -44,7 +44,7 @@ contract('several clusters in one app', (t) => {
     });
     cleanUpAfterTest(() => app.close());
     for (const { id, ...connection } of clusters) {
-      const strategy = new ServerStan({ ...connection, clientId: fresh('shop') });
+      const strategy = new ServerStan({ ...connection, clientId: fresh('shop'), subscription: { durableName: false } });
       strategy.setTransportId(id);
       app.connectMicroservice({ strategy });
     }

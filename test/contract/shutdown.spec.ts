@@ -99,7 +99,15 @@ contract('shutdown', (t) => {
       const { started, mayEnd, module } = createService(subject);
       const app = await NestFactory.create(moduleOf(module), { logger: collectingLogger(), abortOnError: false });
       const { url: servers, clusterId, driver } = t.broker;
-      app.connectMicroservice({ strategy: new ServerStan({ servers, clusterId, driver, clientId: fresh('shop') }) });
+      app.connectMicroservice({
+        strategy: new ServerStan({
+          servers,
+          clusterId,
+          driver,
+          clientId: fresh('shop'),
+          subscription: { durableName: false },
+        }),
+      });
       await app.startAllMicroservices();
       await (await t.client()).emitAsync(subject, 1);
       await started.wait();
@@ -191,7 +199,15 @@ contract('shutdown', (t) => {
     const module = moduleOf({ controllers: [handler], providers: [provider] });
     const app = await NestFactory.create(module, { logger: collectingLogger(), abortOnError: false });
     const { url: servers, clusterId, driver } = t.broker;
-    app.connectMicroservice({ strategy: new AbortingServer({ servers, clusterId, driver, clientId: fresh('shop') }) });
+    app.connectMicroservice({
+      strategy: new AbortingServer({
+        servers,
+        clusterId,
+        driver,
+        clientId: fresh('shop'),
+        subscription: { durableName: false },
+      }),
+    });
     await app.startAllMicroservices();
     await (await t.client()).emitAsync(subject, 1);
     await started.wait();
@@ -215,7 +231,13 @@ contract('shutdown', (t) => {
     const module = moduleOf({ controllers: [listenerFor(fresh('orders'), {}, () => undefined)] });
     const app = await NestFactory.create(module, { logger: collectingLogger(), abortOnError: false });
     const { url: servers, clusterId, driver } = t.broker;
-    const strategy = new OnceClosingServer({ servers, clusterId, driver, clientId: fresh('shop') });
+    const strategy = new OnceClosingServer({
+      servers,
+      clusterId,
+      driver,
+      clientId: fresh('shop'),
+      subscription: { durableName: false },
+    });
     const statuses: string[] = [];
     strategy.status.subscribe((status) => statuses.push(status));
     app.connectMicroservice({ strategy });

@@ -66,7 +66,10 @@ for (const source of sources) {
     it('waits for earlier events in its lane, while other lanes run', async () => {
       const fixture = createFixture();
       const { started, handle, endAll } = heldHandler();
-      const { server } = await fixture.start({ lane: ({ lane }: SourceEvent) => lane, ackWaitMs: 30_000 }, handle);
+      const { server } = await fixture.start(
+        { lane: ({ lane }: SourceEvent) => lane, singleActive: false, ackWaitMs: 30_000 },
+        handle,
+      );
       await fixture.send('a1', 'a2', 'b1');
       await t.eventually(() => started.length === 2 && fixture.waiting(server) === 1);
       await quietFor(100);

@@ -6,7 +6,7 @@ import { ServerStan } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { fresh } from '../support/fresh.js';
-import { moduleOf } from '../support/stan-app.js';
+import { moduleOf, withDurableChoice } from '../support/stan-app.js';
 
 const clusterId = 'test-cluster';
 const require = createRequire(import.meta.url);
@@ -24,7 +24,7 @@ export async function startBroker(options = {}) {
 }
 
 export async function startService(controllers, options) {
-  const server = new ServerStan({ clusterId, clientId: fresh('service'), ...options });
+  const server = new ServerStan({ clusterId, clientId: fresh('service'), ...withDurableChoice(options) });
   const app = await NestFactory.createMicroservice(moduleOf({ controllers }), {
     strategy: server,
     logger: false,

@@ -4,7 +4,7 @@ import type { StanServerOptions } from 'nestjs-stan';
 import { ServerStan } from 'nestjs-stan';
 import { cleanUpAfterTest } from './cleanup.js';
 import { FakeDriver } from './fake-driver.js';
-import { collectingLogger, moduleOf } from './stan-app.js';
+import { collectingLogger, moduleOf, withDurableChoice } from './stan-app.js';
 
 export interface FakeAppOptions extends Pick<ModuleMetadata, 'controllers' | 'providers'> {
   /** An HTTP app with a connected microservice, instead of a standalone microservice. */
@@ -18,7 +18,10 @@ export interface FakeAppOptions extends Pick<ModuleMetadata, 'controllers' | 'pr
 export async function startFakeApp(options: FakeAppOptions) {
   const driver = new FakeDriver({ acksAtOnce: true });
   driver.hasEvents = false;
-  const server = new ServerStan({ clusterId: 'shop', clientId: 'orders-0', ...options.server }, () => driver);
+  const server = new ServerStan(
+    { clusterId: 'shop', clientId: 'orders-0', ...withDurableChoice(options.server) },
+    () => driver,
+  );
   const logger = collectingLogger();
   const module = moduleOf({ controllers: options.controllers ?? [], providers: options.providers });
   const settings = { logger, abortOnError: false };

@@ -47,7 +47,7 @@ export async function startStanApp(options: StanAppOptions): Promise<StanApp> {
     servers: options.broker.url,
     driver: options.broker.driver,
     clientId,
-    ...options.server,
+    ...withDurableChoice(options.server),
   });
   options.onServer?.(server);
   const logger = collectingLogger();
@@ -63,6 +63,12 @@ export async function startStanApp(options: StanAppOptions): Promise<StanApp> {
   showWhenTestFails(() => logger.describe(clientId));
   await app.listen();
   return { app, server, clientId, log: logger.lines, close };
+}
+
+/** Most tests never restart their server, so a server without a service goes without a durable, as in the harness. */
+export function withDurableChoice<Options extends Partial<StanServerOptions>>(options?: Options): Options {
+  if (options?.service !== undefined) return options;
+  return { ...options, subscription: { durableName: false, ...options?.subscription } } as Options;
 }
 
 /** A connected `ClientStan` for the running test; closed when the test ends. */

@@ -252,7 +252,8 @@ export class NewerEventVersionError extends StanError {
     const event = sequence === undefined ? 'an event' : `event ${sequence}`;
     super(
       `${event} of "${subject}" has version ${received}, but the newest known here is ${newest}; ` +
-        `it stays unacked until a newer instance handles it: deploy listeners before publishers`,
+        'it is retried like any failure, and becomes a dead letter if its deliveries run out first: ' +
+        'deploy listeners before publishers, and replay such dead letters after the deploy',
       options,
     );
   }

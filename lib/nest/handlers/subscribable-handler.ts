@@ -7,8 +7,13 @@ import { InvalidOptionError, MessagePatternUnsupportedError } from '../../core/e
 import { resolveUngroupedDefaults } from '../../core/options/broadcast.js';
 import { assertSchedulable, cronDefaults, overrideSchedule } from '../../core/options/cron.js';
 import type { CronDeclaration } from '../../core/options/cron.js';
+import { assertDurableChosen, assertLaneOrderChosen } from '../../core/options/required-choices.js';
 import { createOptionLocation } from '../../core/options/resolve-server.js';
-import { assertSubscribable, resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
+import {
+  assertSubscribable,
+  readSubscriptionOptions,
+  resolveSubscriptionOptions,
+} from '../../core/options/resolve-subscription.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { serviceDefaults } from '../../core/options/service.js';
 import { covers } from '../../core/options/subject-patterns.js';
@@ -89,6 +94,9 @@ export function toSubscribable(
   const { hasPatterns } = server.connection.driver ?? {};
   assertSubscribable({ subject, subscription: options, connection: server.connection, where: name, hasPatterns });
   assertNoReplayLoop(subject, options, name);
+  const chosen = { ...defaults, ...readSubscriptionOptions(handler.options, location) };
+  assertDurableChosen(chosen, name);
+  assertLaneOrderChosen(chosen, options, server.connection.driver !== undefined, name);
   const { clientId, clientIdIsGenerated, clientIdSource } = server.connection;
   const given = options.queueGroup ?? options.durableName;
   const service = given ?? clientId;

@@ -8,7 +8,7 @@ import { WarningFilter } from '../../core/util/warning-filter.js';
 import { listDecoratedHandlers } from '../diagnostics/ignored-methods.js';
 import type { DecoratedHandler } from '../diagnostics/ignored-methods.js';
 import type { SafeLogger } from '../log/log.js';
-import { getDeclarations, patternText } from '../metadata/handler-metadata.js';
+import { getDeclarations } from '../metadata/handler-metadata.js';
 import { onHttpListening } from '../patches/nest-versions.js';
 import type { TransportServer } from '../patches/nest-versions.js';
 import { observeTransportStarts } from '../patches/transport-starts.js';
@@ -41,12 +41,16 @@ export class BootstrapCheck {
         this.addStarted(transport);
         if (isRepeated && this.usesStartService) this.logOnce('warn', repeatedStart);
       },
-      onListening: () => this.schedule({ setsHealth: false }),
+      onListening: () => this.schedule(),
     });
   }
 
   watchHttp(): void {
-    if (this.http !== undefined) onHttpListening(this.http, () => this.schedule({ setsHealth: true }));
+    if (this.http === undefined) return;
+    onHttpListening(this.http, () => {
+      this.watchHealth();
+      this.schedule();
+    });
   }
 
   /** The server counts as started from now on, however long the app's lifecycle hooks take. */
@@ -66,23 +70,15 @@ export class BootstrapCheck {
     if (!this.isCancelled) startedApps.add(this);
   }
 
-  private schedule({ setsHealth }: { readonly setsHealth: boolean }): void {
+  private schedule(): void {
     if (this.isCancelled || this.registration.options.publishOnly) return;
-    const timer = systemClock.startTimer(graceMs, () => {
-      const handlers = listDecoratedHandlers(this.modules);
-      const replacement = this.findReplacement();
-      this.logUnsubscribed(handlers);
-      if (replacement !== undefined) this.logMissingDefaults(replacement);
-      if (setsHealth) this.setHealth(handlers, replacement !== undefined);
-    });
+    const timer = systemClock.startTimer(graceMs, () => this.logUnsubscribed(listDecoratedHandlers(this.modules)));
     timer.unref();
     this.timers.push(timer);
   }
 
   private logUnsubscribed(handlers: readonly DecoratedHandler[]): void {
-    const { service } = this.registration.options;
-    const apps = [...startedApps].filter(({ registration }) => registration.options.service === service);
-    const running = new Set(apps.flatMap(({ started }) => [...started]).map(({ transportId }) => transportId));
+    const running = this.listRunningTransports();
     const own = handlers.filter((handler) =>
       this.needsServer(handler)
         ? !running.has(this.server.transportId)
@@ -104,35 +100,32 @@ export class BootstrapCheck {
     }
   }
 
-  private logMissingDefaults(replacement: ServerRegistration): void {
-    const { service, subscription, publishOnly } = replacement.options;
-    if (service !== undefined || publishOnly || choosesConsumer(subscription)) return;
-    const intended = this.registration.options;
-    if (intended.subscription.queueGroup === false && intended.subscription.durableName === false) return;
-    const names = replacement
-      .listHandlers([])
-      .filter(({ isEventHandler, options }) => isEventHandler && !choosesConsumer(options))
-      .map(({ name, pattern }) => name ?? patternText(pattern));
-    if (names.length === 0) return;
-    this.logOnce(
-      'warn',
-      `no queue group or durable for ${[...new Set(names)].join(', ')}: new ServerStan() does not get the options of ` +
-        `forRoot() for "${intended.service ?? ''}", so events published during a restart are missed, and every instance ` +
-        `handles each event; ${useModuleServer}, or set subscription: broadcast() if that is intended`,
-    );
+  /** There is no grace period, since one successful readiness probe lets a deploy stop the old instance. */
+  private watchHealth(): void {
+    if (this.isCancelled || this.registration.options.publishOnly || this.registration.isAttached()) return;
+    const handlers = listDecoratedHandlers(this.modules);
+    this.registration.setNotStarted(() => {
+      // Any transport runs the event handlers that name none.
+      const isIdle = this.listRunningTransports().size === 0;
+      const own = handlers.filter(
+        (handler) =>
+          this.needsServer(handler) || (isIdle && handler.transport === undefined && !handler.isMessageHandler),
+      );
+      if (own.length === 0) return undefined;
+      return this.isReplaced() ? replacedServer : toProblem(own, this.describeStart());
+    });
   }
 
-  private setHealth(handlers: readonly DecoratedHandler[], isReplaced: boolean): void {
-    const own = handlers.filter((handler) => this.needsServer(handler));
-    if (own.length === 0 || this.registration.isAttached()) return;
-    this.registration.setNotStarted(isReplaced ? replacedServer : toProblem(own, this.describeStart()));
+  private listRunningTransports(): ReadonlySet<unknown> {
+    const { service } = this.registration.options;
+    const apps = [...startedApps].filter(({ registration }) => registration.options.service === service);
+    return new Set(apps.flatMap(({ started }) => [...started]).map(({ transportId }) => transportId));
   }
 
-  /** A server that the app has created and started in place of the module's. */
-  private findReplacement(): ServerRegistration | undefined {
-    if (this.usesStartService || this.registration.isAttached()) return undefined;
+  /** Whether the app has created and started a server in place of the module's. */
+  private isReplaced(): boolean {
     const servers = [...this.started].filter(isRealServer);
-    return servers.find(({ transportId }) => transportId === this.server.transportId)?.serverLifecycle.registration;
+    return !this.usesStartService && servers.some(({ transportId }) => transportId === this.server.transportId);
   }
 
   /** Whether a handler names this server, or is a request handler that the server is meant to run. */
@@ -165,22 +158,15 @@ const repeatedStart =
   'a transport is being started a second time, so its handlers may run twice: startService() starts all transports; ' +
   'remove the later startAllMicroservices()';
 
-const useModuleServer = 'pass app.get(ServerStan) as the strategy';
-
 const replacedServer: Problem = {
   kind: 'setup',
   cause: 'health checks the ServerStan of forRoot(), but the app has started another one in its place',
-  remedy: useModuleServer,
   isPublic: true,
+  remedy: 'pass app.get(ServerStan) as the strategy',
 };
 
 function toProblem(handlers: readonly DecoratedHandler[], remedy: string): Problem {
   const names = handlers.map(({ name }) => name).join(', ');
   const missed = handlers.some(({ isMessageHandler }) => isMessageHandler) ? 'events or requests' : 'events';
   return { kind: 'setup', cause: `${names} will get no ${missed}`, remedy, isPublic: true };
-}
-
-/** `false` is a choice too. */
-function choosesConsumer(options: { readonly queueGroup?: unknown; readonly durableName?: unknown }): boolean {
-  return options.queueGroup !== undefined || options.durableName !== undefined;
 }

@@ -77,12 +77,12 @@ export class ServerRegistration {
   /** False for a service that only publishes, whose server does not connect. */
   isUsed(): boolean {
     if (this.options.publishOnly) return false;
-    return this.options.service === undefined || this.hasHandlers || this.diagnostics.notStarted !== undefined;
+    return this.options.service === undefined || this.hasHandlers || this.diagnostics.findNotStarted?.() !== undefined;
   }
 
-  /** Sets a problem that lasts until Nest registers the handlers. */
-  setNotStarted(problem: Problem): void {
-    this.diagnostics.notStarted = problem;
+  /** Sets a check that applies until Nest registers the handlers. */
+  setNotStarted(find: () => Problem | undefined): void {
+    this.diagnostics.findNotStarted = find;
   }
 
   /** Returns the mistakes in the app's set-up, and logs those that are new. */

@@ -37,7 +37,11 @@ contract(
     }
 
     it('is reported by doctor and find, and dead-lettered on request, which frees its lane', async () => {
-      const { service, subject, runs, start, add, deadLetters } = setUp({ maxDeliveries: 2, lane: () => 'one' });
+      const { service, subject, runs, start, add, deadLetters } = setUp({
+        maxDeliveries: 2,
+        lane: () => 'one',
+        singleActive: false,
+      });
       const { client } = await start();
       expect(await run('dead-letters', 'list', '--service', service)).toMatchObject({ exitCode: 0, out: '' });
       await emitAll(client, subject, ['bad', 'good']);

@@ -30,7 +30,7 @@ contract('a handler that changes its payload and runs again', (t) => {
     ['a conflict with version, also if the event was parked', ReportsConflicts, { version }],
     ["a store's own repetition with inbox", RepeatsWork, { inbox }],
     ["a store's own repetition with version, also if the event was parked", RepeatsWork, { version }],
-    ['a failure with lane', MemoryEventStore, { lane: ({ id }) => id, retry }],
+    ['a failure with lane', MemoryEventStore, { lane: ({ id }) => id, singleActive: false, retry }],
     ['a failure with inbox', MemoryEventStore, { inbox, retry }],
   ])('gets the published payload after %s', async (_, Store, options) => {
     const subject = fresh('orders');

@@ -52,10 +52,14 @@ contract(
 
       const running = new Set<number>();
       const mayEnd = latch();
-      const worker = listenerFor(subject, { ...job, concurrency: 3, lane: String }, async (id: number) => {
-        running.add(id);
-        await mayEnd.promise;
-      });
+      const worker = listenerFor(
+        subject,
+        { ...job, concurrency: 3, lane: String, singleActive: false },
+        async (id: number) => {
+          running.add(id);
+          await mayEnd.promise;
+        },
+      );
       for (const count of [3, 6]) {
         await t.app({ controllers: [worker] });
         // The pull request expires after 30 s.

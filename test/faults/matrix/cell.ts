@@ -205,7 +205,7 @@ export class CellRun {
   }
 
   private async subscribe(): Promise<void> {
-    const server = new SilentServer(this.directConnection('observer'));
+    const server = new SilentServer({ ...this.directConnection('observer'), subscription: { durableName: false } });
     this.cleanups.push(() => server.close());
     server.addHandler(this.name, async (id: number) => void this.published.add(id), true);
     await new Promise<void>((resolve, reject) => {

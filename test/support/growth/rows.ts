@@ -117,7 +117,7 @@ const serviceRows: Row[] = [
     options: { ackMode: 'manual' },
     handle: (_order, context) => context.ack(),
   },
-  { name: 'delivery in a lane', ...events, options: { lane: getId } },
+  { name: 'delivery in a lane', ...events, options: { lane: getId, singleActive: false } },
   { name: 'delivery with an inbox', ...events, options: { inbox: { id: getId } } },
   { name: 'delivery with a rate limit', ...events, only: 'jetstream', options: { rateLimit: { perSecond: 500 } } },
   { name: 'delivery with perKey', ...events, only: 'jetstream', options: { perKey: { key: getId, concurrency: 1 } } },
@@ -136,7 +136,7 @@ const serviceRows: Row[] = [
     name: 'waiting event in a lane',
     ...events,
     only: 'jetstream',
-    options: { lane: getId },
+    options: { lane: getId, singleActive: false },
     handle: () => Promise.reject(new RetryLaterException(hourMs)),
     // A blocked lane has a timer until its event returns.
     keeps: failureRecord + 5,

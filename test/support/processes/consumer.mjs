@@ -51,7 +51,7 @@ class Listener {
 }
 Payload()(Listener.prototype, 'handle', 0);
 const lane = laneCount === undefined ? false : (id) => String(id % laneCount);
-StanEventPattern(subject, { ...durableQueue(group), lane, ...subscription })(
+StanEventPattern(subject, { ...durableQueue(group), lane, singleActive: false, ...subscription })(
   Listener.prototype,
   'handle',
   Object.getOwnPropertyDescriptor(Listener.prototype, 'handle'),

@@ -11,6 +11,7 @@ import { exoticValues } from '../../support/exotic-values.js';
 import { settled } from '../../support/fake-clock.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { hasProcessingHooks } from '../../support/nest-version.js';
+import { withDurableChoice } from '../../support/stan-app.js';
 
 const values = Object.entries(exoticValues);
 /** Other user code throws into the same error helpers as a handler, so one value per kind of inspection is enough. */
@@ -46,7 +47,10 @@ type Handler = (data: unknown, context: StanContext) => unknown;
 
 async function serve(handler: Handler, options: Partial<StanServerOptions> = {}) {
   const driver = new FakeDriver({ acksAtOnce: true });
-  const server = new ServerStan({ clusterId: 'test-cluster', clientId: 'svc', ...options }, () => driver);
+  const server = new ServerStan(
+    { clusterId: 'test-cluster', clientId: 'svc', ...withDurableChoice(options) },
+    () => driver,
+  );
   cleanUpAfterTest(() => server.close());
   const callback: MessageHandler = async (data: unknown, context: StanContext) => handler(data, context);
   server.addHandler('orders', callback, true);

@@ -17,6 +17,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { FakeDriver } from '../../support/fake-driver.js';
 import { settled } from '../../support/fake-clock.js';
 import { hasProcessingHooks } from '../../support/nest-version.js';
+import { withDurableChoice } from '../../support/stan-app.js';
 
 const lines: string[] = [];
 const collect =
@@ -44,7 +45,10 @@ interface Started {
 
 function makeServer(options: Partial<StanServerOptions> = {}): Started {
   const driver = new FakeDriver({ acksAtOnce: true });
-  const server = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0', ...options }, () => driver);
+  const server = new ServerStan(
+    { clusterId: 'test-cluster', clientId: 'orders-0', ...withDurableChoice(options) },
+    () => driver,
+  );
   cleanUpAfterTest(() => server.close());
   return { server, driver };
 }
@@ -274,7 +278,10 @@ describe('a start that fails', () => {
 
   it('subscribes nothing if the app begins to shut down while it connects', async () => {
     const driver = new FakeDriver({ connectsAtOnce: false });
-    const server = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0' }, () => driver);
+    const server = new ServerStan(
+      { clusterId: 'test-cluster', clientId: 'orders-0', subscription: { durableName: false } },
+      () => driver,
+    );
     server.addHandler(
       'ticket:created',
       nestHandler(() => undefined),

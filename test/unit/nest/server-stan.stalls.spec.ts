@@ -62,7 +62,10 @@ describe('failing events', () => {
 
   it('are a stall if they block a lane, even while other lanes move', async () => {
     const lane = (id: number) => (id <= 2 ? 'blocked' : 'free');
-    const { server, deliver, keepDelivering } = await startService((id) => (id === 1 ? fail() : undefined), { lane });
+    const { server, deliver, keepDelivering } = await startService((id) => (id === 1 ? fail() : undefined), {
+      lane,
+      singleActive: false,
+    });
     await keepDelivering([1, 2], 3, (round) => deliver([10 + round]));
     expect(server.problems()).toEqual([expect.stringContaining('event 1 keeps failing, and blocks the later events')]);
   });
@@ -148,7 +151,12 @@ describe('a handler that hangs', () => {
         context.ack();
         if (end === 'throws') throw new Error('late');
       };
-      const service = await startService(handle, { deadLetter, concurrency: 1, lane: () => 'same' });
+      const service = await startService(handle, {
+        deadLetter,
+        concurrency: 1,
+        lane: () => 'same',
+        singleActive: false,
+      });
       const { server, messages } = service;
       const events: string[] = [];
       for (const type of ['deadLettered', 'handlerError'] as const) server.on(type, () => void events.push(type));

@@ -297,7 +297,7 @@ class Day {
       concurrency,
       backoffMs,
       timeoutMs,
-      singleActive,
+      singleActive: singleActive ?? false,
       ackMode: ackAfterMs === undefined ? this.plan.ackMode : ('manual' as const),
       lane: hasLane ? key : undefined,
       perKey: perKey && { key, ...perKey },

@@ -40,7 +40,10 @@ async function warningsWith(options: ValidationPipeOptions): Promise<string[]> {
   @Module({ controllers: [Listener] })
   class AppModule {}
   const logger = collectingLogger();
-  const strategy = new ServerStan({ clusterId: 'shop', clientId: 'orders' }, () => new FakeDriver());
+  const strategy = new ServerStan(
+    { clusterId: 'shop', clientId: 'orders', subscription: { durableName: false } },
+    () => new FakeDriver(),
+  );
   const app = await NestFactory.createMicroservice(AppModule, { strategy, logger });
   app.useGlobalPipes(new ValidationPipe(options));
   await app.listen();

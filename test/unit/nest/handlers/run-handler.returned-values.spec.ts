@@ -29,7 +29,12 @@ function serve(handler: (data: unknown) => unknown, maxInFlight = 8) {
 async function serveBare(handler: (data: unknown) => unknown, maxInFlight = 8) {
   const driver = new FakeDriver({ acksAtOnce: true });
   const server = new ServerStan(
-    { clusterId: 'test-cluster', clientId: 'svc', subscription: { maxInFlight }, drainTimeoutMs: 1 },
+    {
+      clusterId: 'test-cluster',
+      clientId: 'svc',
+      subscription: { maxInFlight, durableName: false },
+      drainTimeoutMs: 1,
+    },
     () => driver,
   );
   cleanUpAfterTest(() => server.close());

@@ -49,7 +49,10 @@ async function start(controller: Type, imports: Type[] = []) {
   @Module({ controllers: [controller], imports })
   class AppModule {}
   const driver = new FakeDriver({ acksAtOnce: true });
-  const strategy = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0' }, () => driver);
+  const strategy = new ServerStan(
+    { clusterId: 'test-cluster', clientId: 'orders-0', subscription: { durableName: false } },
+    () => driver,
+  );
   const app = await NestFactory.createMicroservice(AppModule, { strategy, logger });
   await app.listen();
   return { app, driver, strategy };

@@ -27,11 +27,9 @@ const advises = (text: string, runs = 0) => ({ runs, logged: [expect.stringConta
 const useStart = advises('start the app with startService(app, port)');
 const useStartAll = advises('call app.startAllMicroservices()');
 const useHybrid = advises('use NestFactory.create()');
-const useModule = advises('pass app.get(ServerStan)', 1);
 
 const allOnce = [once, once, once, once, once, quiet];
 const allQuiet = [quiet, quiet, quiet, quiet, quiet, quiet];
-const withoutDefaults = [useModule, useModule, once, once, once, quiet];
 
 // Nest 10 replaces the number 0 with its default port, 3000.
 const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: '0' } };
@@ -52,10 +50,7 @@ const steps = {
   startAll: ({ app }) => app.startAllMicroservices(),
   startService: ({ app }) => startService(app, 0, '127.0.0.1'),
   'server.close': ({ app }) => app.get(ServerStan).close(),
-  'second app(TCP)': async (main) => {
-    const app = await startMicroservice(main, tcp);
-    cleanUpAfterTest(() => app.close());
-  },
+  'second app(TCP)': (main) => startMicroservice(main, tcp),
   close: ({ app }) => app.close(),
 };
 
@@ -74,12 +69,10 @@ const rows = [
   ['create, connect(module), listen, startAll', {}, allOnce],
   ['create, connect(TCP), connect(module), startAll, listen', {}, allOnce],
   ['create, connect(module), listen', {}, [useStartAll, useStartAll, useStartAll, useStartAll, useStartAll, quiet]],
-  ['create, connect(new), startAll, listen', {}, withoutDefaults],
-  ['create, connect(TCP), connect(new), startAll, listen', {}, withoutDefaults],
   ['create, connect(new), startAll, listen', { server: { service: 'orders' } }, allOnce],
   ['create, connect(new), startAll, listen', { server: { subscription: { queueGroup: false } } }, allOnce],
   ['createMicroservice(module)', {}, allOnce],
-  ['createMicroservice(new)', {}, withoutDefaults],
+  ['createMicroservice(new)', { server: { service: 'orders' } }, allOnce],
   ['createMicroservice(TCP)', {}, [useHybrid, quiet, quiet, useHybrid, useHybrid, quiet]],
   ['createApplicationContext', {}, allQuiet],
   ['create, connect(TCP), init', {}, allQuiet],
@@ -128,19 +121,37 @@ describe('an app with forRoot()', () => {
     expect(warnings).toEqual([expect.stringMatching(/^Orders.east will get no events; .*Symbol\(east\)/)]);
   });
 
+  it.each(['create, connect(new), startAll', 'createMicroservice(new)'])(
+    "fails to start with %s, which has none of the module's options",
+    async (main) => {
+      await expect(startApp(main, columns)).rejects.toThrow(/"durableName" of Orders.stan .*app.get\(ServerStan\)/);
+    },
+  );
+
+  const down = (advice: string) => ({ status: 'down', problems: [expect.stringContaining(advice)] });
+
   it.each([
-    ['create, listen', 'plain', { status: 'up' }],
-    ['createMicroservice(TCP)', 'stan', { status: 'up' }],
-    ['create, listen', 'stan', { status: 'down', problems: [expect.stringContaining('startService')] }],
-    [
-      'create, connect(new), startAll, listen',
-      'stan',
-      { status: 'down', problems: [expect.stringContaining('app.get(ServerStan)')] },
-    ],
-  ])('is down only if it serves HTTP without a server that a handler names: %s, %s', async (main, name, stan) => {
-    const { app, warnings } = await startApp(main, { [name]: columns[name] });
-    expect(warnings).toHaveLength(1);
-    await eventually(async () => expect(await app.get(StanHealthIndicator).check()).toMatchObject({ stan }));
+    ['create, listen', 'plain', down('startService'), {}],
+    ['create, listen', 'stan', down('startService'), {}],
+    ['create, listen', 'plain', { status: 'up' }, { forRoot: { publishOnly: true } }],
+    ['create, listen', 'redis', { status: 'up' }, {}],
+    ['create, listen, connect(TCP), startAll', 'plain', { status: 'up' }, {}],
+    ['create, listen, second app(TCP)', 'plain', { status: 'up' }, {}],
+    ['create, listen, connect(module), startAll', 'plain', { status: 'up' }, {}],
+    ['createMicroservice(TCP)', 'stan', { status: 'up' }, {}],
+    ['create, connect(new), startAll, listen', 'stan', down('app.get(ServerStan)'), { server: { service: 'orders' } }],
+  ])(
+    'is down only if it serves HTTP and nothing runs an event handler: %s, %s, %j',
+    async (main, name, stan, options) => {
+      const { app } = await startApp(main, { [name]: columns[name] }, options);
+      await eventually(async () => expect(await app.get(StanHealthIndicator).check()).toMatchObject({ stan }));
+    },
+  );
+
+  it('is down from the moment that it serves HTTP without its handlers', async () => {
+    const { app } = await startApp('create', { plain: columns.plain });
+    await app.listen(0, '127.0.0.1');
+    expect(await app.get(StanHealthIndicator).check()).toMatchObject({ stan: down('startService') });
   });
 });
 
@@ -169,6 +180,7 @@ async function startApp(main: string, decorators, options = {}) {
 
 async function startMicroservice({ module, settings }, transport) {
   const app = await NestFactory.createMicroservice(module, { ...settings, ...transport });
+  cleanUpAfterTest(() => app.close());
   await app.listen();
   return app;
 }

@@ -26,6 +26,7 @@ import { ServerStan, StanContext, StanEventPattern } from '../../../../lib/index
 import type { StanServerOptions } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
+import { withDurableChoice } from '../../../support/stan-app.js';
 
 beforeEach(() => Logger.overrideLogger(false));
 afterEach(() => Logger.overrideLogger(false));
@@ -65,7 +66,7 @@ async function start(
   @Module({ controllers: [controller] })
   class AppModule {}
   const driver = new FakeDriver({ acksAtOnce: true });
-  const strategy = new makeServer({ ...connection, drainTimeoutMs: 1, ...options }, () => driver);
+  const strategy = new makeServer({ ...connection, drainTimeoutMs: 1, ...withDurableChoice(options) }, () => driver);
   const app = await NestFactory.createMicroservice(AppModule, { strategy, logger: false, abortOnError: false });
   setUp(app);
   await app.listen();

@@ -34,7 +34,10 @@ async function failWith({ ServerStan, StanEventPattern }: Copy, error: () => Err
   @Module({ controllers: [Orders] })
   class AppModule {}
   const driver = new FakeDriver({ acksAtOnce: true });
-  const strategy = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0' }, () => driver);
+  const strategy = new ServerStan(
+    { clusterId: 'test-cluster', clientId: 'orders-0', subscription: { durableName: false } },
+    () => driver,
+  );
   const failures: unknown[] = [];
   strategy.on('handlerError', ({ error: thrown, next }) => failures.push([(thrown as Error).message, next]));
   const app = await NestFactory.createMicroservice(AppModule, { strategy, logger: false });
@@ -134,7 +137,10 @@ describe('a copy of Nest that the server cannot find', () => {
       error: () => undefined,
       warn: (text) => warnings.push(String(text)),
     });
-    const server = new first.ServerStan({ clusterId: 'test-cluster', clientId: 'a' }, () => new FakeDriver());
+    const server = new first.ServerStan(
+      { clusterId: 'test-cluster', clientId: 'a', subscription: { durableName: false } },
+      () => new FakeDriver(),
+    );
     // Registers a handler as Nest does, but from an unpatched copy.
     server.addHandler('orders', () => Promise.resolve(), true, {});
     await new Promise((resolve) => void server.listen(resolve));

@@ -55,7 +55,10 @@ describe('the patches of Nest', () => {
   it('let setTransportId() choose the handlers again after registration', async () => {
     const app = await NestFactory.create(moduleOf({ controllers: [Orders] }), { logger: false });
     cleanUpAfterTest(() => app.close());
-    const strategy = new ServerStan({ clusterId: 'shop', clientId: 'orders-0' }, () => new FakeDriver());
+    const strategy = new ServerStan(
+      { clusterId: 'shop', clientId: 'orders-0', subscription: { durableName: false } },
+      () => new FakeDriver(),
+    );
     app.connectMicroservice({ strategy });
     strategy.setTransportId(billing);
     await app.startAllMicroservices();

@@ -8,7 +8,7 @@ import { ServerStan, StanEventPattern, replaySubject } from '../../../../lib/ind
 import type { StanServerOptions } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
-import { isSlowHashWarning } from '../../../support/stan-app.js';
+import { isSlowHashWarning, withDurableChoice } from '../../../support/stan-app.js';
 
 const warnings: string[] = [];
 const logs: string[] = [];
@@ -39,7 +39,10 @@ async function listSubscriptions({ controllers = [], providers = [], imports = [
   @Module({ controllers, providers, imports })
   class AppModule {}
   const driver = new FakeDriver({ acksAtOnce: true });
-  const strategy = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0', ...server }, () => driver);
+  const strategy = new ServerStan(
+    { clusterId: 'test-cluster', clientId: 'orders-0', ...withDurableChoice(server) },
+    () => driver,
+  );
   const app = await NestFactory.createMicroservice(AppModule, { strategy, logger, abortOnError: false });
   await app.listen();
   const made = driver.subscriptions.map(({ request }) => request);
@@ -165,7 +168,10 @@ describe('a server whose transport id is set', () => {
     @Module({ controllers: [Listener] })
     class AppModule {}
     const driver = new FakeDriver({ acksAtOnce: true });
-    const strategy = new ServerStan({ clusterId: 'test-cluster', clientId: 'orders-0' }, () => driver);
+    const strategy = new ServerStan(
+      { clusterId: 'test-cluster', clientId: 'orders-0', subscription: { durableName: false } },
+      () => driver,
+    );
     const app = await NestFactory.create(AppModule, { logger, abortOnError: false });
     if (when === 'before') strategy.setTransportId(EAST);
     app.connectMicroservice({ strategy });
@@ -327,7 +333,7 @@ describe('a replayed dead letter', () => {
     const options = {
       clusterId: 'test-cluster',
       clientId: 'orders-0',
-      subscription: { deadLetter: { subject: 'dead' } },
+      subscription: { durableName: false, deadLetter: { subject: 'dead' } },
     };
     const app = await NestFactory.createMicroservice(AppModule, {
       strategy: new ServerStan(options, () => driver),

@@ -78,7 +78,10 @@ it('reports a start that waits for the stored pauses, and does not overwrite the
   onTestFinished(() => void vi.useRealTimers());
   const driver = new FakeDriver({ acksAtOnce: true });
   driver.hasEvents = true;
-  const server = new ServerStan({ clusterId: 'test', clientId: 'orders-0', control }, () => driver);
+  const server = new ServerStan(
+    { clusterId: 'test', clientId: 'orders-0', control, subscription: { durableName: false } },
+    () => driver,
+  );
   server.addHandler(subject, () => Promise.resolve(), true);
   const listening = server.listen((error) => expect(error).toBeUndefined());
   await settled();
@@ -95,7 +98,10 @@ it('restores the dead-letter requests before it subscribes, if STAN delivers the
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
   onTestFinished(() => void vi.useRealTimers());
   const driver = new FakeDriver({ acksAtOnce: true });
-  const server = new ServerStan({ clusterId: 'test', clientId: 'orders-0', control }, () => driver);
+  const server = new ServerStan(
+    { clusterId: 'test', clientId: 'orders-0', control, subscription: { durableName: false } },
+    () => driver,
+  );
   server.addHandler(subject, () => Promise.resolve(), true);
   const listening = server.listen((error) => expect(error).toBeUndefined());
   await settled();
@@ -148,7 +154,10 @@ async function started(
   options?: object,
 ) {
   const driver = new FakeDriver({ acksAtOnce: true });
-  const server = new ServerStan({ clusterId: 'test', clientId: 'orders-0', control }, () => driver);
+  const server = new ServerStan(
+    { clusterId: 'test', clientId: 'orders-0', control, subscription: { durableName: false } },
+    () => driver,
+  );
   server.addHandler(subject, handler, true, options);
   const listening = server.listen((error) => expect(error).toBeUndefined());
   await settled();

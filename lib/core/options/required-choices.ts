@@ -1,0 +1,45 @@
+import { InvalidOptionError } from '../errors/options.js';
+import { acksBeforeRun } from './ack-mode.js';
+import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from './subscription.js';
+
+/**
+ * Rejects a handler that would miss the events of a deploy, unless its options say that this is intended.
+ * @param given - the handler's options over the server's, without the built-in defaults
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function assertDurableChosen(given: StanSubscriptionOptions, owner: string): void {
+  if (given.durableName !== undefined || given.queueGroup === false || given.startAt !== undefined) return;
+  const conflict =
+    'is not set, so the handler would never get the events that are published during a restart or a deploy; ' +
+    "set the option service, as in new ServerStan({ service: 'orders', ... }), or pass the app.get(ServerStan) of " +
+    'StanModule.forRoot() as the strategy. If the handler may miss those events, use broadcast() or durableName: false';
+  throw new InvalidOptionError('durableName', 'a name, or false', undefined, { owner, conflict });
+}
+
+/**
+ * Rejects a lane that would lose its order with a second instance, unless its options say that this is intended.
+ * `singleActive` is not implied, since it leaves one instance working, and some lanes only avoid conflicts.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function assertLaneOrderChosen(
+  given: StanSubscriptionOptions,
+  { lane, version, queueGroup, durableName, ackMode }: ResolvedSubscriptionOptions,
+  isJetStream: boolean,
+  owner: string,
+): void {
+  if (lane === undefined || queueGroup === undefined || version !== undefined || given.singleActive !== undefined)
+    return;
+  const mayBeSingleActive = isJetStream && durableName !== undefined && !acksBeforeRun(ackMode);
+  const remedies = [
+    ...(mayBeSingleActive
+      ? ['set singleActive: true, so that one instance works at a time (JetStream 2.11 or later)']
+      : []),
+    ...(acksBeforeRun(ackMode) ? ["use the option version with ackMode 'afterHandler'"] : ['use the option version']),
+  ];
+  const conflict =
+    'must be set next to lane, since a lane orders events only within one instance, and a rolling deploy runs two; ' +
+    `to keep the order across instances, ${remedies.join(', or ')}. ` +
+    'If the order within each instance is enough, set singleActive: false';
+  const expected = mayBeSingleActive ? 'true or false' : 'false';
+  throw new InvalidOptionError('singleActive', expected, undefined, { owner, conflict });
+}
