@@ -252,8 +252,14 @@ export interface StanAdminDeadLetters {
   ): Promise<StoredDeadLetter>;
   /** Sends dead letters back in order. An interrupted replay may send some twice when repeated, but loses none. */
   replay(request: DeadLetterReplayRequest): Promise<DeadLetterActionResult>;
-  /** The outcome of the queue's `last` replays to a handler; pass the `done` of `replay()`. On STAN it needs `monitoring`. */
-  outcome(query: DeadLetterQueueQuery & { readonly last: number }): Promise<DeadLetterReplayOutcome>;
+  /**
+   * The outcome of the `last` replays to a handler. Pass the `done` of `replay()` and its selection, without which
+   * somebody else's replays count too. On STAN it needs `monitoring`.
+   */
+  outcome(
+    query: DeadLetterQueueQuery &
+      Pick<DeadLetterActionRequest, 'sequences' | 'group' | 'upTo'> & { readonly last: number },
+  ): Promise<DeadLetterReplayOutcome>;
   /** Marks dead letters as done without sending them. */
   drop(request: DeadLetterActionRequest): Promise<DeadLetterActionResult>;
   /**

@@ -1,5 +1,5 @@
 import type { Page, PageQuery, PayloadView, UnavailableSource } from './common.js';
-import type { DeadLetterCause, DeadLetterState } from './dead-letters.js';
+import type { DeadLetterCause, DeadLetterState, DeadLetterSummary } from './dead-letters.js';
 import type { DelayedItem, OutboxItem } from './waiting.js';
 
 /**
@@ -39,6 +39,8 @@ export interface EventPage extends Page<FoundEvent> {
   readonly outbox: readonly OutboxItem[];
   /** Those in the broker. The delayed events of an outbox are in `outbox`. */
   readonly delayed: readonly DelayedItem[];
+  /** Open dead letters whose events have expired from their stream. Omitted if there are none. */
+  readonly deadLetters?: readonly DeadLetterSummary[] | undefined;
   /** How many events of the stream were searched, and how many of them are not JSON. */
   readonly searched: number;
   readonly unreadable: number;
@@ -95,7 +97,7 @@ export interface FoundEvent {
  * - `acked`: handled or dead-lettered; a dead-letter queue could not be read in full.
  * - `handled`: acked, and not dead-lettered; but see `mayPredateSubscription`.
  * - `dead-lettered`: its dead letter is open or dropped.
- * - `replayed`: its dead letter was replayed, and the replay is not acked yet.
+ * - `replayed`: its dead letter was replayed, and the replay is not known to be acked.
  * - `handled-after-replay`: the replay is acked.
  * @publicApi
  */

@@ -106,6 +106,10 @@ export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   readonly state: SubscriptionState;
   /** Set if it is `offline` because its running service has no handler for it. */
   readonly isLeftover?: true;
+  /** Set if it is paused and has no durable, so that the broker cannot count its backlog. */
+  readonly isUnsubscribed?: true;
+  /** Set if it delivers replayed dead letters to the service's handlers. */
+  readonly isReplay?: true;
   /** The value for `durable` in `forget()`. Set for a durable that no instance reads. */
   readonly durable?: string | undefined;
   /** When the oldest unsent event was stored. Read for the 20 worst rows only. */

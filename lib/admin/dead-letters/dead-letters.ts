@@ -9,11 +9,11 @@ import { Deadline } from '../shared/deadline.js';
 import { addDeadLetters } from './add-dead-letters.js';
 import { chooseEntry, splitSelection } from './choose-queue.js';
 import type { GroupLabel } from './dead-letter-entry.js';
-import type { DeadLetterIndexes } from './dead-letter-index.js';
+import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
 import { DeadLetterQueue } from './dead-letter-queue.js';
 import { otherGroup } from './groups.js';
 import { resolveQueues } from './resolve-queue.js';
-import { assertClearSelection } from './select-entries.js';
+import { assertClearSelection, toSequenceFilter } from './select-entries.js';
 
 /** Applies each operation to the queues that its query names, and combines the results. */
 export class DeadLetters implements Api.StanAdminDeadLetters {
@@ -97,27 +97,30 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
   }
 
   async outcome(query: Parameters<Api.StanAdminDeadLetters['outcome']>[0]): Promise<Api.DeadLetterReplayOutcome> {
-    is.assertArguments('deadLetters.outcome', query, { ...queueRules, last: is.required(is.wholeNumber(1)) });
+    const selection = { sequences: is.listOf(is.sequence), group: is.text, upTo: is.sequence };
+    is.assertArguments('deadLetters.outcome', query, {
+      ...queueRules,
+      ...selection,
+      last: is.required(is.wholeNumber(1)),
+    });
     const { queues } = await this.resolve(query);
-    const byQueue = await Promise.all(queues.map((queue) => queue.readReplays()));
-    const all = byQueue.flatMap(({ replays }) => replays).sort((one, other) => one.atMs - other.atMs);
-    const last = new Set(all.slice(-query.last));
-    let [failedAgain, pending] = [0, 0];
-    const waiting = new Set<string>();
-    for (const { replays, countUnacked } of byQueue) {
-      const counts = new Map<string, number>();
-      for (const { group, hasFailedAgain } of replays.filter((replay) => last.has(replay))) {
-        if (hasFailedAgain) failedAgain += 1;
-        else counts.set(group, (counts.get(group) ?? 0) + 1);
-      }
-      for (const [group, count] of counts) {
-        const unacked = Math.min(countUnacked(group), count);
-        pending += unacked;
-        if (unacked > 0) waiting.add(group);
-      }
-    }
-    const handled = last.size - failedAgain - pending;
-    return { handled, failedAgain, pending, ...(pending > 0 && { pendingGroups: [...waiting].sort() }) };
+    const isSelected = toSequenceFilter(query);
+    // Only open entries are members of the group `other`.
+    const group = query.group === otherGroup ? undefined : query.group;
+    const byQueue = await Promise.all(queues.map((queue) => queue.listReplayed()));
+    const selected = byQueue
+      .flat()
+      .filter((entry) => isSelected(entry.sequence) && entry.group === (group ?? entry.group));
+    const getTime = ({ done }: IndexEntry): number => Date.parse(done?.at ?? '');
+    const last = new Set(selected.sort((one, other) => getTime(one) - getTime(other)).slice(-query.last));
+    const outcomes = await Promise.all(
+      queues.map((queue, index) => queue.readOutcome(byQueue[index]?.filter((entry) => last.has(entry)) ?? [])),
+    );
+    const failedAgain = outcomes.reduce((sum, outcome) => sum + outcome.failedAgain, 0);
+    const waiting = outcomes.flatMap((outcome) => [...outcome.pending]);
+    const pending = waiting.reduce((sum, [, count]) => sum + count, 0);
+    const pendingGroups = [...new Set(waiting.map(([name]) => name))].sort();
+    return { handled: last.size - failedAgain - pending, failedAgain, pending, ...(pending > 0 && { pendingGroups }) };
   }
 
   async drop(request: Api.DeadLetterActionRequest): Promise<Api.DeadLetterActionResult> {

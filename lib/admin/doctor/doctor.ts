@@ -21,20 +21,14 @@ import { EventTimes } from './event-times.js';
 import type { ReadEventTime } from './event-times.js';
 import { readRetryCounts } from './reported-events.js';
 import { GrowthMonitor } from './growth.js';
+import { PauseReader } from './pause-reader.js';
 import { ProgressMonitor } from './progress.js';
 import { Reusable } from './reusable.js';
 import { examine } from './rules.js';
 import type { Snapshot, StorageState } from './snapshot.js';
 import { StorageMonitor } from './storage.js';
 import { correctOffline, describeSubscriptions } from './subscriptions.js';
-import {
-  readBroker,
-  readDelayed,
-  readInstances,
-  readPausesOfOffline,
-  readSchedulesOfOffline,
-  readStore,
-} from './take-snapshot.js';
+import { readBroker, readDelayed, readInstances, readSchedulesOfOffline, readStore } from './take-snapshot.js';
 import type { DelayedState, InstanceState, StoreState } from './take-snapshot.js';
 
 /** Reads all sources, each on its own, and applies the rules. */
@@ -50,12 +44,14 @@ export class Doctor {
   private readonly gapState = new Reusable<StoreState['parked']>();
   private readonly crashLoops: CrashLoopMonitor;
   private readonly eventTimes: EventTimes;
+  private readonly pauses: PauseReader;
 
   constructor(
     private readonly context: AdminContext,
     private readonly indexes: DeadLetterIndexes,
   ) {
     this.eventTimes = new EventTimes(context.session);
+    this.pauses = new PauseReader(context.session);
     this.crashLoops = new CrashLoopMonitor(context.session);
     this.storage = new StorageMonitor(context.session, context.monitoringUrls);
   }
@@ -157,9 +153,10 @@ export class Doctor {
         .flatMap(({ subscriptions }) => subscriptions)
         .filter((one) => !isInternal(one) && !reporting.has(getServiceName(one)));
       const directory = await this.context.directory.read({ channels, instances: state.instances ?? [] });
+      const source = await session.channels();
       const [pauses, stuck] = await Promise.all([
-        readPausesOfOffline(session, channels, directory),
-        this.progress.findStuck(await session.channels(), silent),
+        this.pauses.read(channels, state.instances ?? [], directory),
+        this.progress.findStuck(source, silent),
       ]);
       return { ...state, directory, pauses, stuck };
     };

@@ -26,7 +26,7 @@ export interface Snapshot {
   readonly deadLetters: ReadonlyMap<string, number>;
   /** The service of each subscription. Use {@link getDirectory}. */
   readonly directory?: ServiceDirectory | undefined;
-  /** By group, the pauses that apply to its offline durables. */
+  /** By group, the pauses that apply to its subscriptions and handlers. */
   readonly pauses: ReadonlyMap<string, readonly StoredPause[]>;
   /** The schedules of offline durables. `nextDueAt` is in the past if a run was missed. */
   readonly schedules?: ReadonlyMap<string, CronInfo> | undefined;
@@ -136,7 +136,13 @@ export function isPaused(snapshot: Snapshot, subscription: SubscriptionDetails):
 
 /** On the consumer or on a control channel, where `resume` can end the pause. */
 export function isPausedInBroker(snapshot: Snapshot, subscription: SubscriptionDetails): boolean {
-  return subscription.pausedUntil !== undefined || findPause(snapshot, subscription)?.isHeld === true;
+  if (subscription.pausedUntil !== undefined) return true;
+  const pause = findPause(snapshot, subscription);
+  if (pause === undefined || subscription.isOffline) return pause?.isHeld === true;
+  // An instance without a control channel ignores the pause.
+  return !(snapshot.instances ?? []).some(
+    (instance) => instance.control === undefined && findHandler(instance, subscription)?.isReceiving === true,
+  );
 }
 
 export function isPausedInInstance({ instances = [] }: Snapshot, subscription: SubscriptionDetails): boolean {

@@ -1,7 +1,8 @@
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import type { FailingEvent } from '../../core/instances/instance-query.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
+import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { parseHandlerTiming } from '../../core/reports/handler-timing.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type {
@@ -46,7 +47,9 @@ export async function describeSubscriptions(
     .filter(({ subject }) => !controls.has(subject))
     .flatMap((channel) => channel.subscriptions.map((subscription) => ({ channel, subscription })))
     .filter(({ subscription }) => !isInternal(subscription));
-  const rows = listed.map(({ channel, subscription }) => {
+  const unsubscribed = listUnsubscribed(snapshot);
+  const rows = [...listed, ...unsubscribed].map((row) => {
+    const { channel, subscription } = row;
     const lag = toServiceLag(subscription, snapshot.instances, getDirectory(snapshot));
     const reported = timings.find(({ service, subject }) => service === lag.service && subject === lag.subject);
     const cron = subscription.isOffline ? snapshot.schedules?.get(toKey(subscription)) : undefined;
@@ -61,11 +64,16 @@ export async function describeSubscriptions(
     const { isOffline, durableName } = subscription;
     const removable = isOffline &&
       durableName !== undefined && { durable: findUniqueName(subscription, channel) ?? durableName };
+    const queue = replayedSubject(subscription.subject);
+    const flags = {
+      ...(queue !== undefined && snapshot.deadLetters.has(queue) && { isReplay: true as const }),
+      ...(unsubscribed.includes(row) && { isUnsubscribed: true as const }),
+    };
     return {
       channel,
       subscription,
       state,
-      details: { ...lag, ...timing, instances, failing, failingEvents, received, ...leftover, ...removable },
+      details: { ...lag, ...timing, instances, failing, failingEvents, received, ...leftover, ...removable, ...flags },
     };
   });
   rows.sort(
@@ -84,6 +92,25 @@ export async function describeSubscriptions(
     const pause = stored === undefined ? onServer : { by: stored.by, at: stored.at, until: stored.until };
     return { ...details, state, oldestAt: oldest?.toISOString(), pause };
   });
+}
+
+/** A pause closes a subscription, and the broker keeps nothing of it unless it has a durable. */
+function listUnsubscribed({
+  channels,
+  pauses,
+}: Snapshot): { channel: ChannelInfo; subscription: SubscriptionDetails }[] {
+  const subscriptions = channels.flatMap((channel) => channel.subscriptions);
+  const present = new Set(subscriptions.map((one) => `${getServiceName(one)} ${one.subject}`));
+  const counts = { members: 0, behind: 0, unacked: 0, total: 0, lost: 0, lastSent: 0 };
+  const state = { isOffline: false, isDurable: false, isStalled: false, readers: [] };
+  return [...pauses].flatMap(([group, ofGroup]) =>
+    ofGroup
+      .filter(({ subject }) => !present.has(`${group} ${subject}`))
+      .map(({ subject }) => ({
+        channel: { subject, events: 0, bytes: 0, firstSequence: 0, lastSequence: 0, subscriptions: [] },
+        subscription: { subject, queueGroup: group, ...counts, ...state },
+      })),
+  );
 }
 
 /** JetStream shows no reader while an instance is too busy to pull, but that instance still replies. */

@@ -3,7 +3,6 @@ import { CronSchedule } from '../../core/cron/cron-schedule.js';
 import { parseSchedules } from '../../core/cron/stored-schedules.js';
 import type { LastEvent } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
-import { activePauses, findGroupPause } from '../../core/instances/pauses.js';
 import { getSchedulesSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
@@ -18,8 +17,6 @@ import { getServerTimeMs } from '../../drivers/jetstream/jetstream-api.js';
 import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import { isStandby } from '../../stan-monitoring/standby.js';
-import { isFollowed, readPauses } from '../pauses/control-channel.js';
-import type { ServiceDirectory } from '../shared/service-directory.js';
 import { readConcurrency, readTimeouts } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
 import type { Failures } from '../shared/failures.js';
@@ -29,7 +26,7 @@ import { readChannels } from '../shared/session.js';
 import type { Session } from '../shared/session.js';
 import type { Store } from '../shared/store.js';
 import { toKey } from './snapshot.js';
-import type { OutboxSnapshot, Snapshot, StoredPause } from './snapshot.js';
+import type { OutboxSnapshot, Snapshot } from './snapshot.js';
 
 export interface BrokerState extends Pick<Snapshot, 'server' | 'channels'> {
   /** A standby, or a cluster without a leader, accepts no sessions. */
@@ -77,31 +74,6 @@ export async function readInstances(
   ]);
   const crashed = instances.roster.listCrashed(reportedAtMs);
   return { members, failing: reports?.events, instances: reports?.instances, crashed, reportedAtMs };
-}
-
-/** A paused subscription is closed, so only services with an offline durable are read. */
-export async function readPausesOfOffline(
-  session: Session,
-  channels: readonly ChannelInfo[],
-  directory: ServiceDirectory,
-): Promise<Snapshot['pauses']> {
-  const offline = listOffline(channels).map((one) => {
-    const [group, subject] = [getServiceName(one), one.subject];
-    return { group, subject, control: directory.getControl(group, subject) };
-  });
-  const controls = channels.filter(({ subject }) => offline.some(({ control }) => control === subject));
-  const lists = await inParallel(controls, readConcurrency, async (control): Promise<[string, StoredPause[]]> => {
-    // Lacking permission to read it must not hide other findings. The remedy for an offline service mentions pauses.
-    const paused = await readPauses(session, control).catch(() => undefined);
-    return [control.subject, activePauses(paused ?? []).map((pause) => ({ ...pause, isHeld: isFollowed(control) }))];
-  });
-  const byControl = new Map(lists);
-  const byGroup = new Map<string, StoredPause[]>();
-  for (const { group, subject, control } of offline) {
-    const pause = findGroupPause(byControl.get(control) ?? [], subject, group);
-    if (pause !== undefined) byGroup.set(group, [...(byGroup.get(group) ?? []), pause]);
-  }
-  return byGroup;
 }
 
 /** A service publishes its own due times, so no backlog shows that it has missed one. */

@@ -17,6 +17,7 @@ import { listOutbox, toOutboxItem } from '../waiting/outbox.js';
 import { EventMatcher } from './event-matcher.js';
 import { readRecords } from './event-records.js';
 import { EventTracer } from './event-tracer.js';
+import { searchDeadLetters } from './search-dead-letters.js';
 
 /** The steps of one search for events, which share its deadline, counts and warnings. */
 export class EventSearch {
@@ -164,6 +165,17 @@ export class EventSearch {
       this.failures.attempt('delayed', 'delayed events', () => this.searchDelayed(subject)),
     ]);
     return { outbox: outboxes.flat(), delayed };
+  }
+
+  /** Call it last: a source that has already failed is not reported twice. */
+  async searchDeadLetters(subjects: readonly string[]): Promise<Pick<EventPage, 'deadLetters'>> {
+    const { context, indexes, query, failures, warnings } = this;
+    if (query.cursor !== undefined || this.matcher.matchesAll) return {};
+    const hasFailed = failures.list.some(({ source }) => ['broker', 'stream', 'dead-letters'].includes(source));
+    const deadLetters = await (hasFailed ? new Failures() : failures).attempt('dead-letters', 'dead letters', () =>
+      searchDeadLetters(context, indexes, query, subjects, (text) => warnings.push(text)),
+    );
+    return deadLetters === undefined || deadLetters.length === 0 ? {} : { deadLetters };
   }
 
   private async searchOutbox(store: Store, subject: string | undefined): Promise<OutboxItem[]> {

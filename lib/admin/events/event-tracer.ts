@@ -10,13 +10,15 @@ import type { DeadLetter, DoneMarker } from '../../core/dead-letters/dead-letter
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
-import { getServiceName, isAcked, isBeforeStart, ownSubscriptions } from '../../core/reports/channel-info.js';
+import { getServiceName, isAcked, isBeforeStart } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import type { EventAtService, EventDeadLetter, EventState, FoundEvent } from '../api/events.js';
 import { toCause } from '../dead-letters/dead-letter-entry.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';
 import { findDeadLetterChannels } from '../dead-letters/find-dead-letter-channels.js';
+import { findFailedReplays } from '../dead-letters/find-failed-replays.js';
+import { findPendingReplays } from '../dead-letters/find-pending-replays.js';
 import { isInLongBackoff } from '../doctor/reported-events.js';
 import { readChannel, readConcurrency, readLast } from '../shared/channel-reader.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
@@ -52,6 +54,9 @@ export class EventTracer {
   private states: DeliveryStates = new Map();
   /** A dead-lettered event is acked too, so an ack means "handled" only if every queue was read in full. */
   private mayMissDeadLetters = false;
+  private deadLetters: readonly FoundDeadLetter[] = [];
+  /** By queue, so that all events share one query of the instances. */
+  private readonly handledReplays = new Map<string, Promise<ReadonlySet<number>>>();
 
   constructor(
     private readonly context: AdminContext,
@@ -65,9 +70,9 @@ export class EventTracer {
     // An event is acked after its dead letter is stored, so the acks have to be read first.
     this.states = await readDeliveryStates(this.context, this.setup.channel, events);
     this.queues = await this.indexQueues();
-    const all = await this.findDeadLetters(events);
+    this.deadLetters = await this.findDeadLetters(events);
     return inParallel(events, 8, async (event) => {
-      const dead = filterByEvent(all, event);
+      const dead = filterByEvent(this.deadLetters, event);
       const services: EventAtService[] = [];
       for (const one of subscriptions) if (!isToolReader(one)) services.push(await this.describeAt(one, event, dead));
       return {
@@ -171,19 +176,34 @@ export class EventTracer {
   private async isReplayHandled(
     subscription: SubscriptionDetails,
     event: StoredMessage,
-    { queue, done }: FoundDeadLetter,
+    { queue, sequence, done }: FoundDeadLetter,
   ): Promise<boolean> {
     // The replay may have failed again, with a dead letter that the index has no room for.
     if (this.indexes.get(queue).isFull) return false;
-    if (done?.to === replaySubject(queue)) {
-      const replays = await (await this.context.session.channels()).channel(done.to, ignoreUnavailable);
-      const inboxes = replays === undefined ? [] : ownSubscriptions(replays, getServiceName(subscription));
-      return inboxes.length > 0 && inboxes.every(({ total }) => total === 0);
-    }
+    if (done?.to === replaySubject(queue)) return this.isHandledByHandler(queue, sequence);
     const copy = await this.findCopy(event, Date.parse(done?.at ?? ''));
     if (copy === undefined) return false;
     const state = await this.getState(subscription, copy, filterByEvent(await this.findDeadLetters([copy]), copy));
     return state === 'handled' || state === 'handled-after-replay';
+  }
+
+  private async isHandledByHandler(queue: string, sequence: number): Promise<boolean> {
+    // A copy that was replayed to the subject may have dead letters of its own.
+    const ofQueue = this.deadLetters.filter((one) => one.queue === queue).map((one) => one.sequence);
+    if (!ofQueue.includes(sequence)) return (await this.findHandledReplays(queue, [sequence])).has(sequence);
+    const handled = this.handledReplays.get(queue) ?? this.findHandledReplays(queue, ofQueue);
+    this.handledReplays.set(queue, handled);
+    return (await handled).has(sequence);
+  }
+
+  private async findHandledReplays(queue: string, sequences: readonly number[]): Promise<ReadonlySet<number>> {
+    const [index, to] = [this.indexes.get(queue), replaySubject(queue)];
+    const replayed = sequences.flatMap((sequence) => index.get(sequence) ?? []).filter(({ done }) => done?.to === to);
+    const pending = await findPendingReplays(this.context, queue, replayed);
+    await index.refresh((await this.context.session.connect()).driver, undefined);
+    const failed = findFailedReplays(index.entries, to);
+    const handled = replayed.filter((entry) => !pending.sequences.has(entry.sequence) && !failed.has(entry));
+    return new Set(handled.map(({ sequence }) => sequence));
   }
 
   /** A replay to the subject stores a new event with the same id and bytes, at about the time of its done marker. */

@@ -33,7 +33,8 @@ export async function findEvents(
     }),
     wantsUnpublished ? search.searchUnpublished(query.subject) : { outbox: [], delayed: [] },
   ]);
-  if (found === undefined && outbox.length + delayed.length === 0) {
+  const expired = ofStream.list.length === 0 ? await search.searchDeadLetters([query.subject]) : {};
+  if (found === undefined && expired.deadLetters === undefined && outbox.length + delayed.length === 0) {
     ofStream.throwIfAny();
     await requireChannel(await session.channels(), query.subject);
   }
@@ -41,6 +42,7 @@ export async function findEvents(
     items: found?.items ?? [],
     outbox,
     delayed,
+    ...expired,
     ...search.counts,
     ...(found?.next !== undefined && { next: String(found.next) }),
     unavailable: [...ofStream.list, ...failures.list.filter(({ message }) => message !== ofStream.list[0]?.message)],

@@ -71,6 +71,7 @@ export async function searchSubjects(
     items: await traceMatches(search, channels, matches),
     outbox: unpublished.flatMap(({ outbox }) => outbox),
     delayed: unpublished.flatMap(({ delayed }) => delayed),
+    ...(await search.searchDeadLetters(named)),
     subjects: subjects.sort(),
     ...search.counts,
     unavailable: failures.list,

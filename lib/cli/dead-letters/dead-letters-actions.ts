@@ -125,7 +125,7 @@ export async function replayDeadLetters(
     const result = await deadLetters.replay({ ...request, target, ...(isEdited && { edit }) });
     if (result.done === 0) return result;
     if (!handler) summary = `${dryRun ? 'would be sent' : 'sent'} ${toEveryService}`;
-    else if (!dryRun && !isUnmonitored(options)) summary = await waitForOutcome(deadLetters, request, result.done);
+    else if (!dryRun && !isUnmonitored(options)) summary = await waitForOutcome(deadLetters, request, result);
     return result;
   }).catch((cause: unknown) => {
     if (edited === undefined) throw cause;
@@ -144,11 +144,12 @@ const outcomeWaitMs = 2_000;
 async function waitForOutcome(
   deadLetters: StanAdmin['deadLetters'],
   { service, queue }: DeadLetterActionRequest,
-  last: number,
+  { done: last, steps }: DeadLetterActionResult,
 ): Promise<string> {
+  const sequences = steps.map(({ sequence }) => sequence);
   const endMs = performance.now() + outcomeWaitMs;
   for (;;) {
-    const outcome = await deadLetters.outcome({ service, queue, last }).catch(() => undefined);
+    const outcome = await deadLetters.outcome({ service, queue, sequences, last }).catch(() => undefined);
     if (outcome === undefined) return '';
     if (outcome.pending === 0 || performance.now() >= endMs) return `result of the replay: ${formatOutcome(outcome)}`;
     await sleep(outcomeWaitMs / 10);

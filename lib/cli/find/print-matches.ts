@@ -14,12 +14,18 @@ import { printMessage } from '../shared/cli-io.js';
 import { toPayloadJson } from '../shared/events.js';
 
 /** Stored events come first. Scripts rely on the sentences in `state`. */
-export function toMatchesJson({ items, outbox, delayed }: EventPage): object[] {
+export function toMatchesJson({ items, outbox, delayed, deadLetters = [] }: EventPage): object[] {
   const unpublished = { services: [], deadLetters: [] };
   return [
     ...items.map(toFoundJson),
     ...outbox.map((item) => ({ subject: item.subject, id: item.id, outbox: item, ...unpublished })),
     ...delayed.map(({ subject, id, dueAt }) => ({ subject, id, dueAt, ...unpublished })),
+    ...deadLetters.map((one) => ({
+      subject: one.subject,
+      sequence: one.eventSequence,
+      services: [],
+      deadLetters: [toDeadLetterJson(one)],
+    })),
   ];
 }
 
@@ -38,24 +44,32 @@ function toFoundJson(event: FoundEvent): object {
       state: describeState(one),
       mayPredateSubscription: one.mayPredateSubscription,
     })),
-    deadLetters: deadLetters.map((one) => ({
-      channel: one.queue,
-      sequence: one.sequence,
-      service: one.service,
-      state: one.state,
-      cause: `${one.error.name}: ${one.error.message}`,
-      rootCause: one.error.cause,
-    })),
+    deadLetters: deadLetters.map(toDeadLetterJson),
     eventStore: records?.map((record) => ({ service: record.service, state: describeRecord(record) })),
   };
 }
 
-export function printMatches({ items, outbox, delayed }: EventPage, io: CliIo): void {
+function toDeadLetterJson(one: EventDeadLetter): object {
+  return {
+    channel: one.queue,
+    sequence: one.sequence,
+    service: one.service,
+    state: one.state,
+    cause: `${one.error.name}: ${one.error.message}`,
+    rootCause: one.error.cause,
+  };
+}
+
+export function printMatches({ items, outbox, delayed, deadLetters = [] }: EventPage, io: CliIo): void {
   const now = io.now().getTime();
   const lines = [
     ...items.flatMap((event) => describeEvent(event, now)),
     ...outbox.map((one) => `${one.subject} "${one.id}" is in the outbox of ${one.service}: ${describeWait(one, now)}`),
     ...delayed.map((one) => `${one.subject} "${one.id}" is delayed: it will be published at ${one.dueAt}`),
+    ...deadLetters.flatMap((one) => [
+      `${one.subject} #${one.eventSequence} has expired`,
+      `  ${describeDeadLetter(one)}`,
+    ]),
   ];
   for (const line of lines) printMessage(io.stdout, line);
 }

@@ -82,8 +82,8 @@ function toQuery(options: FindOptions): Omit<EventQuery, 'subject'> {
 
 /** @param subject - set if only this subject was searched */
 function printResult(found: EventPage, subject: string | undefined, isJson: boolean, io: CliIo): number {
-  const { items, outbox, delayed, searched, unreadable } = found;
-  const isEmpty = items.length + outbox.length + delayed.length === 0;
+  const { items, outbox, delayed, deadLetters = [], searched, unreadable } = found;
+  const isEmpty = items.length + outbox.length + delayed.length + deadLetters.length === 0;
   if (!isEmpty && isJson) printJson(io, toMatchesJson(found));
   else printMatches(found, io);
   printWarnings(io, found.warnings);

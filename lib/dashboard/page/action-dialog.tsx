@@ -44,7 +44,10 @@ export function ActionDialog({ action, onClose }: ActionDialogProps): VNode {
         remaining = response.remaining;
         const warnings = (response.warnings ?? []).map(capitalize);
         const stopped = remaining > 0 ? [`Stopped with ${formatNumber(remaining)} remaining.`] : [];
-        outcome.result = [action.describeResult(outcome.done), ...stopped, ...warnings].join(' ');
+        const notes = [...stopped, ...warnings];
+        if (outcome.done === 0 && notes.length === 0 && action.noEffectReason !== undefined)
+          notes.push(action.noEffectReason);
+        outcome.result = [action.describeResult(outcome.done), ...notes].join(' ');
         outcomeQuery.current = action.getOutcomeQuery?.(fields, outcome.done);
         setProgress({ done: outcome.done, remaining });
       }

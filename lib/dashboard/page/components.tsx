@@ -1,6 +1,8 @@
 import type { ComponentChildren, VNode } from 'preact';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { UnavailableSource } from '../../admin/api/common.js';
 import { capitalize } from './format.js';
+import type { ApiError } from './api.js';
 import { useSession } from './session.js';
 import type { Resource } from './use-resource.js';
 
@@ -49,7 +51,7 @@ export function Loaded<Data>({ resource: { data, error, reload }, name, children
         <div class="failure row" role="alert">
           <Tag tone="error">{failureLabels[error.status ?? 0] ?? 'Unavailable'}</Tag>
           <p class="grow">
-            <b>{name} could not be loaded.</b> {capitalize(error.message)}
+            <b>{name} could not be loaded.</b> {describeError(error)}
             {data !== undefined && <span class="block small">The data below is outdated.</span>}
           </p>
           <button onClick={reload}>Try again</button>
@@ -63,6 +65,46 @@ export function Loaded<Data>({ resource: { data, error, reload }, name, children
       )}
     </>
   );
+}
+
+/** The labels of the form fields, by the name of their parameter. */
+const fieldLabels: Readonly<Record<string, string>> = {
+  service: 'Service',
+  subject: 'Subject',
+  subjects: 'Subjects',
+  id: 'Event id',
+  key: 'Key',
+  where: 'Payload field',
+  sequence: 'Sequence',
+  since: 'Within',
+  q: 'Search',
+};
+
+function describeError({ message }: ApiError): string {
+  return capitalize(message.replace(/^parameter "(\w+)"/, (whole, name: string) => fieldLabels[name] ?? whole));
+}
+
+interface FilterInputProps {
+  name: string;
+  label: string;
+  /** The filter in the URL. */
+  value: string | undefined;
+  isSearch?: boolean;
+}
+
+/** Keeps what is typed while the page refreshes, and shows the URL's value after each navigation. */
+export function FilterInput({ name, label, value = '', isSearch = false }: FilterInputProps): VNode {
+  const input = useRef<HTMLInputElement>(null);
+  useLayoutEffect(() => {
+    const reset = (): void => {
+      if (input.current !== null) input.current.value = value;
+    };
+    reset();
+    addEventListener('popstate', reset);
+    return () => removeEventListener('popstate', reset);
+  }, [value]);
+  const props = { ref: input, name, 'aria-label': label, placeholder: label };
+  return isSearch ? <input {...props} type="search" class="wide" /> : <input {...props} />;
 }
 
 export function Unavailable({ sources }: { sources: readonly UnavailableSource[] }): VNode {

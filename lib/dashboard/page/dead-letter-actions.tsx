@@ -1,5 +1,5 @@
 import type { VNode } from 'preact';
-import type { DeadLetterGroup, DeadLetterSummary } from '../../admin/api/dead-letters.js';
+import type { DeadLetterActionRequest, DeadLetterGroup, DeadLetterSummary } from '../../admin/api/dead-letters.js';
 import { formatAgo, formatCount, formatError, formatList, formatNumber, getAgeMs } from './format.js';
 import { getQueueName } from './queue.js';
 import type { Queue } from './queue.js';
@@ -8,7 +8,7 @@ import type { Action } from './session.js';
 /** The dead letters that an action applies to. */
 export interface Selection {
   readonly count: number;
-  readonly parameters: Queue & Readonly<Record<string, unknown>>;
+  readonly parameters: Queue & Pick<DeadLetterActionRequest, 'sequences' | 'group' | 'upTo'>;
   readonly description: string;
   readonly handlers: readonly string[];
   readonly subjects: readonly string[];
@@ -41,6 +41,7 @@ export function selectEntries(entries: readonly DeadLetterSummary[]): Selection 
 }
 
 const recentMs = 60_000;
+const noEffectReason = 'The selected dead letters were already replayed or dropped, or have expired.';
 
 /** @param readers - the services that subscribe to the selection's subjects by name */
 export function createReplayAction(queue: Queue, selection: Selection, readers: readonly string[]): Action {
@@ -67,8 +68,11 @@ export function createReplayAction(queue: Queue, selection: Selection, readers: 
     route: 'dead-letters/replay',
     body: (form) => ({ ...queue, ...parameters, target: form.get('target') }),
     describeResult: (done) => `Replayed ${formatCount(done, 'dead letter')}.`,
+    noEffectReason,
     getOutcomeQuery: (form, last) =>
-      form.get('target') === 'handler' && last > 0 ? { ...queue, queue: parameters.queue, last } : undefined,
+      form.get('target') === 'handler' && last > 0
+        ? { ...queue, ...parameters, sequences: parameters.sequences?.join(' '), last }
+        : undefined,
   };
 }
 
@@ -101,5 +105,6 @@ export function createDropAction(queue: Queue, { count, parameters, description 
     route: 'dead-letters/drop',
     body: () => ({ ...queue, ...parameters }),
     describeResult: (done) => `Dropped ${formatCount(done, 'dead letter')}.`,
+    noEffectReason,
   };
 }

@@ -3,7 +3,7 @@ import { useRef } from 'preact/hooks';
 import type { DeadLetterDetails, DeadLetterGroup, DeadLetterPage } from '../../admin/api/dead-letters.js';
 import type { Overview } from '../../admin/api/overview.js';
 import { covers } from '../../core/options/subject-patterns.js';
-import { Empty, handleSubmit, Loaded, Unavailable } from './components.js';
+import { Empty, FilterInput, handleSubmit, Loaded, Unavailable } from './components.js';
 import { DeadLetterList } from './dead-letter-list.js';
 import { capitalize, formatAgo, formatCount, formatNumber } from './format.js';
 import { href, navigate } from './location.js';
@@ -55,15 +55,7 @@ export function DeadLettersScreen({ filters }: { filters: Filters }): VNode {
               ))}
             </select>
             <form class="end" role="search" onSubmit={handleSubmit(show)}>
-              <input
-                type="search"
-                name="q"
-                class="wide"
-                aria-label={searchLabel}
-                placeholder={searchLabel}
-                defaultValue={q ?? ''}
-                key={q === undefined}
-              />
+              <FilterInput name="q" label={searchLabel} value={q} isSearch />
             </form>
           </>
         )}

@@ -1,9 +1,10 @@
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import type { DeadLetterSummary } from '../../admin/api/dead-letters.js';
 import type { EventPage, EventSearchResult } from '../../admin/api/events.js';
 import { Empty, handleSubmit, Loaded, Tag, Unavailable } from './components.js';
 import type { Tone } from './components.js';
-import { capitalize, formatBytes, formatCount, formatList, formatTime } from './format.js';
+import { capitalize, formatBytes, formatCount, formatError, formatList, formatTime } from './format.js';
 import { FoundEventCard } from './found-event.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
@@ -135,8 +136,19 @@ interface ResultsProps {
 
 function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
   const { info } = useSession();
-  const { items, outbox, delayed, searched, unreadable, unavailable, warnings, next, subjects } = page;
-  const count = items.length + outbox.length + delayed.length;
+  const {
+    items,
+    outbox,
+    delayed,
+    deadLetters: expired = [],
+    searched,
+    unreadable,
+    unavailable,
+    warnings,
+    next,
+    subjects,
+  } = page;
+  const count = items.length + outbox.length + delayed.length + expired.length;
   const isAvailable = (...sources: string[]): boolean => !unavailable.some(({ source }) => sources.includes(source));
   const sources = [
     // A lookup by sequence counts nothing as searched.
@@ -171,6 +183,9 @@ function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
       {items.map((event) => (
         <FoundEventCard event={event} key={`${event.subject} ${event.sequence}`} />
       ))}
+      {expired.map((item) => (
+        <ExpiredEvent deadLetter={item} key={`${item.queue} ${item.sequence}`} />
+      ))}
       {outbox.map((item) => (
         <Unpublished
           item={item}
@@ -190,6 +205,24 @@ function Results({ page, nextHref, deadLetter }: ResultsProps): VNode {
         </p>
       )}
     </>
+  );
+}
+
+function ExpiredEvent({ deadLetter }: { deadLetter: DeadLetterSummary }): VNode {
+  const { subject, eventSequence, service, queue, sequence, failedAt, error } = deadLetter;
+  return (
+    <div class="card pad row">
+      <h2>
+        <code>{subject}</code> #{eventSequence}
+      </h2>
+      <Tag tone="error">Dead letter of {service}</Tag>
+      <span class="grow title clamp dim small">
+        The event has expired from its stream. It failed at {formatTime(failedAt)} with {formatError(error)}
+      </span>
+      <a class="button quiet" href={href('dead-letters', { service, queue, sequence })}>
+        Open {sequence}
+      </a>
+    </div>
   );
 }
 

@@ -117,7 +117,7 @@ export function describeState(
     case 'dead-lettered':
       return deadLetter?.state === 'dropped' ? ['info', 'Dropped', error] : ['error', 'Dead letter', error];
     case 'replayed':
-      return ['waiting', 'Replayed', `The replay is not acked yet. The first attempt failed with ${error}`];
+      return ['waiting', 'Replayed', `The replay is not known to be acked yet. The first attempt failed with ${error}`];
     case 'handled-after-replay':
       return ['ok', 'Handled', 'Its dead letter was replayed and acked.'];
     case 'sent':
@@ -131,7 +131,8 @@ export function describeState(
     case 'acked':
       return ['warning', 'Unknown', `Handled or dead-lettered: not all dead letters could be read.${caveat}`];
     case 'handled':
-      return recorded ?? ['ok', 'Acked', `Acked to the broker.${caveat}`];
+      // An ack is no proof of success: a parked event is acked too, and may be skipped later.
+      return recorded ?? ['info', 'Acked', `Acked to the broker.${caveat}`];
   }
 }
 
@@ -148,9 +149,9 @@ function describeRecord(record: EventRecord): Description[] {
         `Version ${record.version} of ${entity}, since ${formatTime(record.since)}. ${record.error ?? ''}`,
       ],
     ];
-  // The version does not prove that this event ran: it may be another entity's, and the mode "latest" ignores late events.
+  // The version does not prove that this event ran: it may be another entity's, and a skip leaves no record.
   return record.storedVersion >= record.version
-    ? [['ok', 'Acked', `${entity} is at version ${record.storedVersion}.`]]
+    ? [['info', 'Acked', `${entity} is at version ${record.storedVersion}, so this version was applied or skipped.`]]
     : [];
 }
 

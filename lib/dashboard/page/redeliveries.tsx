@@ -63,7 +63,7 @@ function EventRow({ item }: { item: RedeliveryItem }): VNode {
         <ServiceName of={item} />
       </th>
       <td class="mono">
-        <a href={href('find', { subject, sequence })}>
+        <a class="subject" href={href('find', { subject, sequence })}>
           {subject} #{sequence}
         </a>
       </td>

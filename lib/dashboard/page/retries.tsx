@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { useRef } from 'preact/hooks';
 import type { RetryGroup, RetryGroupPage, RetryItem, RetryPage } from '../../admin/api/retries.js';
-import { Card, Empty, handleSubmit, Loaded, Pager, Table, Tag, Unavailable, Views } from './components.js';
+import { Card, Empty, FilterInput, handleSubmit, Loaded, Pager, Table, Tag, Unavailable, Views } from './components.js';
 import { formatCount, formatDue, formatNumber } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
@@ -53,15 +53,7 @@ export function Retries({ filters }: { filters: Filters }): VNode {
         aria-label="Retries"
         onSubmit={handleSubmit((fields) => navigate('waiting', change(fields)))}
       >
-        <input
-          type="search"
-          name="q"
-          class="wide"
-          aria-label={searchLabel}
-          placeholder={searchLabel}
-          defaultValue={q ?? ''}
-          key={q === undefined}
-        />
+        <FilterInput name="q" label={searchLabel} value={q} isSearch />
       </form>
     </>
   );
@@ -142,7 +134,9 @@ function GroupRow({ group, filters }: { group: RetryGroup; filters: Filters }): 
       <th scope="row">
         <ServiceName of={group} />
       </th>
-      <td class="mono">{subject}</td>
+      <td class="mono">
+        <span class="subject">{subject}</span>
+      </td>
       <KeyCell value={key} fallback={keys === 0 ? undefined : formatCount(keys, 'key')} />
       <td class="wrap line small">
         <span class="clamp">

@@ -57,7 +57,7 @@ function Row({ run }: { run: RunningEvent }): VNode {
         <ServiceName of={run} />
       </th>
       <td>
-        <a class="mono" href={href('find', { subject, sequence })}>
+        <a class="mono subject" href={href('find', { subject, sequence })}>
           {subject} #{sequence}
         </a>
         {key !== undefined && <code class="dim"> {key.slice(0, 40)}</code>}{' '}

@@ -51,7 +51,7 @@ function Row({ item }: { item: ScheduleItem }): VNode {
         <ServiceName of={item} />
       </th>
       <td>
-        <a class="mono" href={href('subscription', { service, subject })}>
+        <a class="mono subject" href={href('subscription', { service, subject })}>
           {subject}
         </a>
         <div class="dim small">

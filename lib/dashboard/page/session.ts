@@ -18,6 +18,8 @@ export interface Action {
   readonly route: string;
   readonly body: (form: FormData) => object;
   readonly describeResult: (done: number) => string;
+  /** Why nothing was done, if the server gives no reason. */
+  readonly noEffectReason?: string;
   /** Returns the query of `dead-letters/outcome`, if the action has an outcome to follow. */
   readonly getOutcomeQuery?: (form: FormData, done: number) => Query | undefined;
 }

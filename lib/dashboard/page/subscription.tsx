@@ -14,7 +14,7 @@ import type { Filters } from './location.js';
 import { RunningEvents } from './running.js';
 import { RunButton, RunResult, RunTime } from './schedules.js';
 import { useSession } from './session.js';
-import { DeadLetterCount, describeTiming, PauseButton, StateTag } from './subscriptions.js';
+import { DeadLetterCount, describeTiming, formatBehind, PauseButton, StateTag } from './subscriptions.js';
 import { describeRates } from './throughput.js';
 import { getRates, toRows, Trend } from './trend.js';
 import type { SubscriptionRow } from './trend.js';
@@ -60,7 +60,7 @@ function Subscription({ row, overview, throughput, isFirst }: SubscriptionProps)
     'In per second': rateIn === undefined ? '…' : formatRate(rateIn),
     'Handled per second': handled,
     'Failed per second': failed,
-    Behind: formatNumber(row.behind),
+    Behind: formatBehind(row),
     Unacked: formatNumber(row.unacked),
     'Dead letters': <DeadLetterCount row={row} overview={overview} />,
     Backlog: <Trend row={row} />,

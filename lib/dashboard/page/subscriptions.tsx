@@ -128,7 +128,7 @@ function Row({ row, overview, throughput }: { row: SubscriptionRow } & Omit<Subs
         <ServiceName of={row} />
       </th>
       <td>
-        <a class="mono" href={href('subscription', { service, subject })}>
+        <a class="mono subject" href={href('subscription', { service, subject })}>
           {subject}
         </a>
         {describeTiming(row).map((line) => (
@@ -147,7 +147,7 @@ function Row({ row, overview, throughput }: { row: SubscriptionRow } & Omit<Subs
         {failed}
       </td>
       <td data-label="Behind" class={`num ${behind === 0 ? 'dim' : tone === 'error' ? 'bad' : ''}`}>
-        {formatNumber(behind)}
+        {formatBehind(row)}
       </td>
       <td data-label="Unacked" class={`num ${unacked === 0 ? 'dim' : ''}`}>
         {formatNumber(unacked)}
@@ -200,7 +200,7 @@ export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; is
   const isPaused = row.pause !== undefined;
   // The service has paused itself, and only it can resume.
   if (row.state === 'paused' && !isPaused) return null;
-  if (row.isLeftover === true && !isPaused) return null;
+  if ((row.isLeftover ?? row.isReplay) === true && !isPaused) return null;
   const resume = (): void => run('resume', { service, subject }, () => `${service} has resumed ${subject}.`);
   return (
     <button
@@ -213,6 +213,10 @@ export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; is
   );
 }
 
+export function formatBehind({ behind, isUnsubscribed }: SubscriptionRow): string {
+  return isUnsubscribed === true ? 'unknown' : formatNumber(behind);
+}
+
 export function describeTiming({
   cron,
   backoffMs,
@@ -220,7 +224,9 @@ export function describeTiming({
   perSecond,
   offline,
   isLeftover,
+  isReplay,
 }: SubscriptionRow): string[] {
+  if (isReplay === true) return ['Replayed dead letters'];
   if (isLeftover === true) return [];
   const delays = backoffMs?.slice(0, maxShownDelays).map(formatDuration) ?? [];
   if (backoffMs !== undefined && backoffMs.length > maxShownDelays) delays.push('…');

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { useRef } from 'preact/hooks';
 import type { DelayedItem, OutboxItem, ParkedItem, WaitingPage } from '../../admin/api/waiting.js';
-import { Empty, handleSubmit, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
+import { Empty, FilterInput, handleSubmit, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
 import { formatAge, formatBytes, formatCount, formatDue, formatNumber, formatTime, getAgeMs } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
@@ -22,8 +22,8 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
       <div class="row">
         <h1 class="grow">Waiting events</h1>
         <form class="row" role="search" onSubmit={handleSubmit((fields) => navigate('waiting', fields))}>
-          <input name="service" aria-label="Service" placeholder="Service" defaultValue={service} />
-          <input name="subject" aria-label="Subject" placeholder="Subject" defaultValue={subject} />
+          <FilterInput name="service" label="Service" value={service} />
+          <FilterInput name="subject" label="Subject" value={subject} />
           <button>Filter</button>
         </form>
       </div>
@@ -136,7 +136,9 @@ function OutboxRow({ item, isRepeated }: { item: OutboxItem; isRepeated: boolean
   return (
     <tr>
       <th scope="row">{service}</th>
-      <td class="mono">{subject}</td>
+      <td class="mono">
+        <span class="subject">{subject}</span>
+      </td>
       <td class="mono cut id" title={id}>
         {id}
       </td>
@@ -275,7 +277,7 @@ function DelayedRow({ item: { subject, id, service, dueAt, bytes } }: { item: De
   return (
     <tr>
       <th scope="row" class="mono">
-        {subject}
+        <span class="subject">{subject}</span>
       </th>
       <td class="mono cut id" title={id}>
         {id}

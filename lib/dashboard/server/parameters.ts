@@ -99,6 +99,12 @@ export const sequences: Rule<number[]> = {
   convert: (given) => (Array.isArray(given) ? given.map((item) => fromDigits(item) ?? (item as number)) : undefined),
 };
 
+/** In a URL, separated by spaces. */
+export const sequencesInUrl: Rule<number[]> = {
+  ...sequences,
+  convert: (given) => sequences.convert?.(typeof given === 'string' ? given.split(' ') : given),
+};
+
 function fromDigits(given: unknown): number | undefined {
   return typeof given === 'string' && /^\d+$/.test(given) ? Number(given) : undefined;
 }

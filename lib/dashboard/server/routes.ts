@@ -6,6 +6,7 @@ import {
   oneOf,
   readParameters,
   sequences,
+  sequencesInUrl,
   subject,
   subjects,
   text,
@@ -30,7 +31,9 @@ export const reads = {
   },
   'dead-letters/entry': (admin, input) => admin.deadLetters.entry(readQueueParameters(input, { sequence }, {})),
   'dead-letters/outcome': (admin, input) =>
-    admin.deadLetters.outcome(readQueueParameters(input, { last: sequence }, {})),
+    admin.deadLetters.outcome(
+      readQueueParameters(input, { last: sequence }, { ...selection, sequences: sequencesInUrl }),
+    ),
   events: (admin, input) => {
     const selectors = { id: text, key: text, where: text, sequence };
     const optional = { ...selectors, since: duration, order: oneOf('oldest', 'newest'), ...paging };

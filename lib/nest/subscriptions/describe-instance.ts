@@ -1,8 +1,10 @@
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import type { HandlerActivity } from '../../core/instances/activity.js';
 import { maxReportedPerHandler } from '../../core/instances/instance-query.js';
 import type { EventFilter, RunningInstance } from '../../core/instances/instance-query.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { covers } from '../../core/options/subject-patterns.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
 import type { Problem } from '../../core/reports/problems.js';
 import type { HandlerSubscription } from './handler-subscription.js';
@@ -47,6 +49,22 @@ export function describeActivity(handlers: readonly DescribedHandler[]): Handler
     if (subscription === undefined) return [];
     const runs = subscription.pipeline.listLongRuns(maxReportedPerHandler);
     return { service, subject, ...subscription.pipeline.counts, ...(runs.length > 0 && { runs }) };
+  });
+}
+
+export function listAckedReplays(
+  subscriptions: readonly HandlerSubscription[],
+  clientId: string,
+  filter: EventFilter | undefined,
+): RunningInstance['ackedReplays'] {
+  if (filter === undefined || replayedSubject(filter.subject) === undefined) return undefined;
+  return subscriptions.flatMap((subscription) => {
+    const { subject, queueGroup, durableName } = subscription.load();
+    if (subject !== filter.subject) return [];
+    return {
+      service: getServiceName({ queueGroup, durableName, clientId }),
+      sequences: listAcked(subscription, filter),
+    };
   });
 }
 

@@ -39,7 +39,7 @@ import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import { forcedCloseTimeoutMs, recordServerStop } from '../shutdown/drain-budget.js';
 import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
-import { describeActivity, describeInstance } from './describe-instance.js';
+import { describeActivity, describeInstance, listAckedReplays } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
 import { manualAckGraceMs } from './handler-subscription.js';
 import type { HandlerLoad, HandlerSubscription, SubscriptionState } from './handler-subscription.js';
@@ -155,7 +155,11 @@ export class Subscriptions {
     const announce = serveFailingEvents(
       this.ledgers.shareDriver(),
       getQueriedCluster(options.connection),
-      (filter) => ({ ...describeInstance(options, handlers.map(describe), listProblems(), filter), ...describeRun() }),
+      (filter) => ({
+        ...describeInstance(options, handlers.map(describe), listProblems(), filter),
+        ...describeRun(),
+        ackedReplays: listAckedReplays(this.open, options.connection.clientId, filter),
+      }),
       () => [...this.handlers.values()].map(({ monitor }) => monitor.listFailingEvents()),
       () => [...this.handlers.values()].flatMap(({ pipeline }) => pipeline.listRunningEvents()),
       () => ({
