@@ -6,6 +6,7 @@ import type { BatchFailure, InboxRecord } from '../core/batches/batch-inbox.js';
 import type { BatchRun } from '../core/batches/batch-run.js';
 import { BatchWrites } from '../core/batches/batch-writes.js';
 import { findRollback, InstanceSnapshot, watchItem } from '../core/batches/rolled-back-instances.js';
+import { SavedItem } from '../core/batches/saved-item.js';
 import { BatchRerunError } from '../core/errors/delivery.js';
 import { describeValue, ignoreRejection } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
@@ -163,6 +164,7 @@ export class StanBatch<Item, Tx = unknown> {
     if (record !== undefined) record.hasFailed = failure !== undefined;
     if (run !== undefined) run.delivery.waitsFor = undefined;
     if (failure !== undefined && isStale(entry)) run?.staleItems.set(item, failure.error);
+    if (failure === undefined) entry.saved?.keepResults();
     if (failure === undefined) resolve();
     else reject(failure.error);
   }
@@ -180,9 +182,12 @@ export class StanBatch<Item, Tx = unknown> {
         needsFreshItems = true;
         throw stale.run.createRerunError();
       }
-      for (const entry of selected) entry.isSpoiled ??= watchItem(entry.item);
+      const items = selected.map(({ item, saved }) => (saved === undefined ? item : saved.restore()));
+      for (const entry of selected) {
+        entry.isSpoiled ??= watchItem(entry.item);
+        entry.saved ??= new SavedItem(entry.item);
+      }
       try {
-        const items = selected.map(({ item }) => item);
         snapshot.add(items);
         const result = await this.write(items, tx as Tx);
         // An observable does nothing until it is subscribed to.
@@ -208,7 +213,7 @@ export class StanBatch<Item, Tx = unknown> {
 
 /**
  * Writes the items of a `StanBatch`. It is called again with fewer items after a failure, so without `inbox` it must be
- * atomic or idempotent, and it must not change items that are plain data. It does not run in the async context of any handler.
+ * atomic or idempotent. It then gets plain items as they were added. It does not run in the async context of any handler.
  * @param items - at least one, oldest first; with `inbox`, only those whose id is new
  * @param tx - the transaction of the event store; undefined without `inbox`
  * @publicApi
@@ -229,6 +234,8 @@ interface Entry<Item> {
   maxSize: number;
   /** Set once the item has been passed to a write. */
   isSpoiled?: () => boolean;
+  /** Set together with `isSpoiled`. */
+  saved?: SavedItem<Item>;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }

@@ -126,7 +126,7 @@ export function findInstances(root: unknown): object[] {
 }
 
 /** By the length of the prototype chain, since Jest runs tests in a realm with its own `Object` and `Array`. */
-function hasPlainPrototype(value: object): boolean {
+export function hasPlainPrototype(value: object): boolean {
   let depth = 0;
   for (let link = Reflect.getPrototypeOf(value); link !== null; link = Reflect.getPrototypeOf(link)) depth += 1;
   return depth <= (Array.isArray(value) || types.isMap(value) || types.isSet(value) ? 2 : 1);

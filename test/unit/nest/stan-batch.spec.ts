@@ -60,6 +60,47 @@ describe('StanBatch', () => {
     }
   });
 
+  it('gives a repeated write plain items as they were added, and their handlers what the last write has set', async () => {
+    const createSale = (amount: number) => ({
+      amount,
+      lines: [{ amount }],
+      at: new Date(0),
+      tags: new Set(['a']),
+      id: 0,
+    });
+    const stored: unknown[] = [];
+    let writes = 0;
+    const batch = new StanBatch<ReturnType<typeof createSale>>((sales) => {
+      writes += 1;
+      for (const sale of sales) {
+        for (const part of [sale, ...sale.lines]) part.amount *= 100;
+        sale.at.setTime(sale.at.getTime() + 1);
+        sale.tags.add(`write ${writes}`);
+        sale.id = writes;
+      }
+      if (sales.some(({ amount }) => amount === 0)) throw new Error('no amount');
+      stored.push(...sales);
+    });
+    const sales = [5, 0].map(createSale);
+    await Promise.allSettled(sales.map((sale) => batch.add(sale, context)));
+    const tags = new Set(['a', 'write 2']);
+    expect(stored).toEqual([{ amount: 500, lines: [{ amount: 500 }], at: new Date(1), tags, id: 2 }]);
+    expect(sales[0].id).toBe(2);
+  });
+
+  it('gives a repeated write the same object if it is unchanged, and does not reset one that the app has changed', async () => {
+    const [unchanged, cached] = [{ count: 1 }, { count: 1 }];
+    const writes: object[][] = [];
+    const batch = new StanBatch<object>((items) => {
+      if (writes.push(items) > 1) return;
+      cached.count += 1;
+      throw new Error('the first write fails');
+    });
+    await Promise.all([unchanged, cached].map((item) => batch.add(item, context)));
+    expect(writes[1][0]).toBe(unchanged);
+    expect(cached).toEqual({ count: 2 });
+  });
+
   it('writes the halves of a failed write before newer items, within `concurrency`', async () => {
     const writes: number[][] = [];
     const running = { now: 0, max: 0 };

@@ -1,0 +1,57 @@
+import { isDeepStrictEqual, types } from 'node:util';
+
+import { tryInspect } from '../delivery/failures/classify-failure.js';
+import { hasPlainPrototype } from './rolled-back-instances.js';
+
+/**
+ * The plain data of a batch's item, as it was before its first write. An item that has changed since is not reset in place,
+ * because the app may share it, such as an entry of a cache.
+ */
+export class SavedItem<Item> {
+  private readonly saved: Item | undefined;
+  private copy: Item | undefined;
+
+  constructor(private readonly item: Item) {
+    this.saved = tryInspect(() => copyPlainData(item));
+  }
+
+  /** Returns what a repeated write gets: the item if it is unchanged, or else a copy of what was saved. */
+  restore(): Item {
+    const { item, saved } = this;
+    this.copy = tryInspect(() => (isDeepStrictEqual(item, saved) ? undefined : copyPlainData(saved)));
+    return this.copy ?? item;
+  }
+
+  /** Passes on what the successful write has set on a copy, since the handler may read a generated id from its item. */
+  keepResults(): void {
+    const { item, saved, copy } = this as unknown as Record<string, Record<string, unknown> | undefined>;
+    if (item === undefined || copy === undefined || ArrayBuffer.isView(copy)) return;
+    tryInspect(() => {
+      for (const [key, value] of Object.entries(copy))
+        if (!isDeepStrictEqual(value, saved?.[key])) Reflect.set(item, key, value);
+    });
+  }
+}
+
+/** Keeps class instances, proxies and accessors as they are. */
+function copyPlainData<T>(value: T, copies = new Map<object, object>()): T {
+  if (typeof value !== 'object' || value === null || types.isProxy(value)) return value;
+  if (copies.has(value)) return copies.get(value) as T;
+  if (types.isDate(value)) return new Date(value.getTime()) as T;
+  if (Buffer.isBuffer(value)) return Buffer.from(value) as T;
+  if (types.isTypedArray(value)) return value.slice() as T;
+  if (!hasPlainPrototype(value)) return value;
+  const copy = Array.isArray(value) ? [] : types.isMap(value) ? new Map() : types.isSet(value) ? new Set() : {};
+  Reflect.setPrototypeOf(copy, Reflect.getPrototypeOf(value));
+  copies.set(value, copy);
+  // A key is found by its identity.
+  if (types.isMap(value))
+    for (const [key, entry] of value) (copy as Map<unknown, unknown>).set(key, copyPlainData(entry, copies));
+  if (types.isSet(value)) for (const entry of value) (copy as Set<unknown>).add(copyPlainData(entry, copies));
+  for (const key of Reflect.ownKeys(value)) {
+    const descriptor = Object.getOwnPropertyDescriptor(value, key) ?? {};
+    if (typeof descriptor.value === 'object') descriptor.value = copyPlainData<unknown>(descriptor.value, copies);
+    Reflect.defineProperty(copy, key, descriptor);
+  }
+  return copy as T;
+}
