@@ -99,26 +99,9 @@ describe('the check of an adapter', () => {
     expect((await check(fromTypeOrm(db))).warning).toBeUndefined();
   });
 
-  it("warns if the database's default isolation level is stricter", async () => {
-    const pool = createPool(postgres.url, { options: '-c default_transaction_isolation=repeatable\\ read' });
-    expect((await check(fromPg(pool))).warning).toMatch(/REPEATABLE READ.*FOR UPDATE/);
-  });
-
-  it("warns if TypeORM's isolation level is stricter", async () => {
-    const db = await new DataSource({
-      type: 'postgres',
-      url: postgres.url,
-      isolationLevel: 'SERIALIZABLE',
-    }).initialize();
-    cleanUpAfterTest(() => db.destroy());
-    expect((await check(fromTypeOrm(db))).warning).toMatch(/SERIALIZABLE.*FOR UPDATE/);
-  });
-
-  it('warns if the adapter itself runs at a stricter level', async () => {
-    const sql = fromPg(createPool(postgres.url));
-    const transaction = (work) =>
-      sql.transaction((tx) => tx.query('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE').then(() => work(tx)));
-    expect((await check({ ...sql, transaction })).warning).toMatch(/SERIALIZABLE.*adapter/);
+  it('passes an adapter at a stricter isolation level', async () => {
+    const pool = createPool(postgres.url, { max: 2, options: '-c default_transaction_isolation=serializable' });
+    expect(await check(fromPg(pool))).toEqual({ maxTransactions: 2 });
   });
 
   it('warns about a pool that is hidden in a wrapper, unless it is passed too', async () => {

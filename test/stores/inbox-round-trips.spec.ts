@@ -43,11 +43,11 @@ describe('inbox with pg', () => {
     expect(wire.statements.join()).not.toContain('marker');
   });
 
-  it('runs the handler at READ COMMITTED if the default is SERIALIZABLE', async () => {
+  it('runs the handler at SERIALIZABLE if that is the default', async () => {
     const { handle } = await createInbox({ config: { options: '-c default_transaction_isolation=serializable' } });
     let rows;
     await handle('a', async (tx) => ({ rows } = await tx.query('SHOW transaction_isolation')));
-    expect(rows).toEqual([{ transaction_isolation: 'read committed' }]);
+    expect(rows).toEqual([{ transaction_isolation: 'serializable' }]);
   });
 
   it('reports a rejected record without its id, and handles the next event on the same connection', async () => {

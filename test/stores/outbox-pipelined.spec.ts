@@ -260,26 +260,10 @@ describe('a pipelined transaction', () => {
 });
 
 describe('fromTypeOrm()', () => {
-  it('sets the isolation level only if it is not the default, and commits at no other level', async () => {
-    const { dataSource, store, statements } = await openTypeOrm();
-    const readLevel = () =>
-      store.transaction((tx) => tx.query(`SELECT current_setting('transaction_isolation') AS level`));
-    expect(await readLevel()).toEqual([{ level: 'read committed' }]);
-    expect(statements).toEqual(['START', 'SELECT', 'SHOW', 'COMMIT']);
-    await dataSource.query(`SET default_transaction_isolation = 'serializable'`);
-    expect(store.isConflict(await readLevel().catch((error: unknown) => error))).toBe(true);
-    expect(await readLevel()).toEqual([{ level: 'read committed' }]);
-  });
-
-  it('reads the isolation level with the record of an event, and commits at no other level', async () => {
-    const { dataSource, store, statements, handle } = await openTypeOrm();
+  it('adds no statement to the record of an event', async () => {
+    const { statements, handle } = await openTypeOrm();
     await handle('a');
     expect(statements).toEqual(['START', 'INSERT', 'COMMIT']);
-    await dataSource.query(`SET default_transaction_isolation = 'repeatable read'`);
-    statements.length = 0;
-    expect(store.isConflict(await handle('b').catch((error: unknown) => error))).toBe(true);
-    await handle('b');
-    expect(statements).toEqual(['START', 'INSERT', 'ROLLBACK', 'START', 'SET', 'INSERT', 'COMMIT']);
   });
 
   it('commits after a statement that is not awaited, and after the one that follows it', async () => {
@@ -291,7 +275,7 @@ describe('fromTypeOrm()', () => {
       await tx.query('VALUES (1)');
     };
     await handle('a', (tx) => void save(tx));
-    expect(statements).toEqual(['START', 'INSERT', 'SELECT', 'SHOW', 'VALUES', 'COMMIT']);
+    expect(statements).toEqual(['START', 'INSERT', 'SELECT', 'SELECT', 'VALUES', 'COMMIT']);
   });
 
   it.each(['SELECT 1 / 0', 'SELECT 1; ROLLBACK'])('sends no COMMIT after the handler has sent %s', async (text) => {
@@ -301,12 +285,11 @@ describe('fromTypeOrm()', () => {
   });
 });
 
-/** A store on a pool of one connection, whose isolation level is known. `statements` has the first word of each. */
+/** A store on a pool of one connection. `statements` has the first word of each. */
 async function openTypeOrm() {
   const dataSource = await createLibraries(cleanUpAfterTest).createDataSource(postgres.url, { max: 1 });
   const store = new PostgresEventStore(fromTypeOrm(dataSource), { schema: postgres.schema() });
   await store.prepare();
-  await store.transaction(async () => undefined);
   const statements: string[] = [];
   dataSource.subscribers.push({ beforeQuery: ({ query }) => void statements.push(query.split(' ')[0]) });
   const handle = (id: string, work = (_tx): unknown => undefined) =>
@@ -314,7 +297,7 @@ async function openTypeOrm() {
       await store.recordInbox(tx, 'orders', id, 0);
       await work(tx);
     });
-  return { dataSource, store, statements, handle };
+  return { statements, handle };
 }
 
 /** An outbox on a pool of one connection. `sent` has the first word of each statement, with "+" if it was pipelined. */

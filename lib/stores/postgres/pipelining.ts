@@ -145,7 +145,7 @@ export function findPipeline(tx: unknown): PipelinedTransaction | undefined {
 
 const transactions = new WeakMap<object, PipelinedTransaction>();
 
-export const begin = 'BEGIN ISOLATION LEVEL READ COMMITTED';
+export const begin = 'BEGIN';
 
 /** A transaction with more writes its events as they come. */
 const maxDeferredBytes = 2_000_000;

@@ -5,7 +5,7 @@ import type { TransactionLimit } from '../../core/store/event-store.js';
 import { runTransaction } from '../../core/store/run-transaction.js';
 import { pollTimeoutMs, storeTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
-import { asLoginRole, BackgroundSql } from './background-sql.js';
+import { asLoginRole, BackgroundSql, setReadCommitted } from './background-sql.js';
 import type { Query } from './background-sql.js';
 import { DatabaseError, toDatabaseError } from './database-error.js';
 import { quoted } from './migrations.js';
@@ -32,15 +32,16 @@ export class StoreSql<Tx> implements StanSql<Tx> {
     this.background = new BackgroundSql(adapter);
   }
 
-  get configuredIsolation(): string | undefined {
-    return this.adapter.configuredIsolation;
-  }
-
   getLibraryLimit(): TransactionLimit | undefined {
     return this.adapter.limit;
   }
 
+  /** For the store's own statements. One that has waited for a lock must see what the lock's holder has committed. */
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
+    return this.begin((tx) => this.query(tx, setReadCommitted, []).then(() => work(tx)));
+  }
+
+  private begin<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
     // eslint-disable-next-line @typescript-eslint/unbound-method -- it is only a key
     const isBuiltIn = findPoolGetter(this.adapter.transaction) !== undefined;
     return isBuiltIn
@@ -54,7 +55,7 @@ export class StoreSql<Tx> implements StanSql<Tx> {
     });
   }
 
-  /** Runs a transaction that may contain a handler. If it fails, its records do not stay, and neither do its locks. */
+  /** Runs a transaction that may contain a handler, at the app's isolation level. If it fails, its records do not stay, and neither do its locks. */
   async runTracked<T>(work: (tx: Tx) => Promise<T>): Promise<T> {
     const run = { begunAtMs: Infinity, isDone: false, isGone: false };
     // Within the async context of `work`, a `TransactionHost` would join the transaction that is to be ended.
@@ -64,7 +65,7 @@ export class StoreSql<Tx> implements StanSql<Tx> {
     const endSession = (info: TransactionInfo): Promise<void> =>
       (ending ??= outside.runInAsyncScope(() => this.endSession(info)));
     try {
-      return await this.transaction(async (tx) => {
+      return await this.begin(async (tx) => {
         run.begunAtMs = performance.now();
         writes = new TrackedWrites(tx);
         const result = await this.undoLog.during(tx, writes, work, endSession, () => (run.isGone = true));

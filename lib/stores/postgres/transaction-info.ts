@@ -6,15 +6,12 @@ export interface TransactionInfo {
   readonly id: string;
   /** The backend's process id. Transaction ids alone repeat after a failover. */
   readonly pid: string;
-  /** The session's `default_transaction_isolation`, which saves `fromTypeOrm()` a statement. */
-  readonly defaultIsolation: string;
 }
 
 /** The last column of each statement that writes a record. */
-export const transactionInfoColumn =
-  "concat_ws(' ', txid_current(), pg_backend_pid(), current_setting('default_transaction_isolation')) AS transaction_id";
+export const transactionInfoColumn = "concat_ws(' ', txid_current(), pg_backend_pid()) AS transaction_id";
 
 export function parseTransactionInfo(row: SqlRow): TransactionInfo {
-  const [id = '', pid = '', ...level] = String(getCells(row).at(-1)).split(' ');
-  return { id, pid, defaultIsolation: level.join(' ') };
+  const [id = '', pid = ''] = String(getCells(row).at(-1)).split(' ');
+  return { id, pid };
 }

@@ -7,7 +7,7 @@ export interface PrismaTransaction {
 export interface Prisma {
   $transaction<T>(
     work: (tx: PrismaTransaction) => Promise<T>,
-    options?: { isolationLevel?: 'ReadCommitted'; timeout?: number; maxWait?: number },
+    options?: { timeout?: number; maxWait?: number },
   ): Promise<T>;
   $disconnect(): Promise<void>;
 }

@@ -13,7 +13,7 @@ import { SpareConnection } from '../spare-connection.js';
  * @publicApi
  */
 export interface StanSql<Tx> {
-  /** Runs `work` in one READ COMMITTED transaction. If `work` rejects, rolls back and rejects with the same error. */
+  /** Runs `work` in one transaction, at the app's isolation level. If `work` rejects, rolls back and rejects with the same error. */
   transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
   /**
    * Runs one statement with the placeholders `$1`, `$2` …, and returns its rows (for a write, those of `RETURNING`).
@@ -21,8 +21,6 @@ export interface StanSql<Tx> {
   query(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]>;
   /** The library's own time limit for a transaction, if it has one. */
   readonly limit?: TransactionLimit;
-  /** The isolation level that the app has given to the library, if any. The start warns if it is above READ COMMITTED. */
-  readonly configuredIsolation?: string | undefined;
 }
 
 /** The options of an adapter that normally finds its library's pool by itself. @publicApi */

@@ -24,9 +24,7 @@ export function fromDrizzle<Tx extends DrizzleTransactionLike>(
     return (Array.isArray(result) ? result : (result as { rows: unknown }).rows) as readonly SqlRow[];
   };
   const begin = <T>(steps: (tx: Tx) => Promise<T>, tracker: TransactionTracker): Promise<T> =>
-    copy.transaction((tx) => steps(scopeDrizzleClient(tx, tracker, getPrimary(db).$client)), {
-      isolationLevel: 'read committed',
-    });
+    copy.transaction((tx) => steps(scopeDrizzleClient(tx, tracker, getPrimary(db).$client)));
   return createAdapter<Tx>(
     readPoolOption(options.pool, 'fromDrizzle()', () => wrapPgPool(db.$client)),
     {
@@ -131,5 +129,5 @@ export interface DrizzleTransactionLike {
 export interface DrizzleDatabaseLike<Tx extends DrizzleTransactionLike> {
   /** The underlying pool or client. */
   readonly $client?: unknown;
-  transaction<T>(work: (tx: Tx) => Promise<T>, config: { isolationLevel: 'read committed' }): Promise<T>;
+  transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
 }

@@ -17,8 +17,7 @@ export function fromKnex<Tx extends KnexTransactionLike>(knex: KnexLike<Tx>, opt
   };
   const transaction = async <T>(work: (tx: Tx) => Promise<T>): Promise<T> => {
     let begun: Promise<unknown> | undefined;
-    const begin = <R>(steps: (tx: Tx) => Promise<R>): Promise<R> =>
-      (begun = knex.transaction(steps, { isolationLevel: 'read committed' }));
+    const begin = <R>(steps: (tx: Tx) => Promise<R>): Promise<R> => (begun = knex.transaction(steps));
     try {
       const result = await transact({ begin, query }, work);
       // With `then(trx.commit)`, Knex resolves with the value that was given to `commit()`, and the work with the statement.
@@ -47,5 +46,5 @@ export interface KnexTransactionLike {
 
 /** The part of a Knex instance that `fromKnex()` needs. @publicApi */
 export interface KnexLike<Tx extends KnexTransactionLike> {
-  transaction<T>(work: (tx: Tx) => Promise<T>, config: { isolationLevel: 'read committed' }): Promise<T>;
+  transaction<T>(work: (tx: Tx) => Promise<T>): Promise<T>;
 }

@@ -32,7 +32,7 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(
   const canJoin = config === undefined || joinRequestContexts(orm.em);
   const begin = <T>(steps: (manager: Manager) => Promise<T>, tracker: TransactionTracker): Promise<T> => {
     configs.set(tracker, config);
-    return orm.em.fork().transactional(steps, { isolationLevel: 'read committed' as never });
+    return orm.em.fork().transactional(steps);
   };
   const source = readPoolOption(options.pool, 'fromMikroOrm()', createPoolGetter(orm));
   const getPool = Object.assign(() => source(), {
@@ -80,7 +80,7 @@ export interface MikroOrmManagerLike {
 export interface MikroOrmLike<Manager extends MikroOrmManagerLike> {
   readonly em: {
     fork(): {
-      transactional<T>(work: (manager: Manager) => Promise<T>, options: { isolationLevel: never }): Promise<T>;
+      transactional<T>(work: (manager: Manager) => Promise<T>): Promise<T>;
     };
   };
 }

@@ -17,8 +17,7 @@ export function fromPrisma<Tx extends PrismaTransactionLike>(
   const limits = parseSetting(given, hasNoStrings) as typeof given;
   const query = async (tx: Tx, text: string, values: readonly unknown[]) =>
     (await tx.$queryRawUnsafe(text, ...values)) as readonly SqlRow[];
-  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> =>
-    prisma.$transaction(steps, { ...limits, isolationLevel: 'ReadCommitted' });
+  const begin = <T>(steps: (tx: Tx) => Promise<T>): Promise<T> => prisma.$transaction(steps, limits);
   // A wrapper may have only `$transaction`.
   const outside = Reflect.get(prisma, '$queryRawUnsafe') === undefined ? undefined : (prisma as unknown as Tx);
   const { timeout: ms = defaultTimeoutMs } = limits;
@@ -63,8 +62,5 @@ export interface PrismaTransactionOptions {
 
 /** The part of a `PrismaClient` that `fromPrisma()` needs. @publicApi */
 export interface PrismaClientLike<Tx extends PrismaTransactionLike> {
-  $transaction<T>(
-    work: (tx: Tx) => Promise<T>,
-    options: PrismaTransactionOptions & { isolationLevel: 'ReadCommitted' },
-  ): Promise<T>;
+  $transaction<T>(work: (tx: Tx) => Promise<T>, options: PrismaTransactionOptions): Promise<T>;
 }

@@ -1,6 +1,5 @@
 import { setImmediate } from '../../../core/util/clock.js';
 import type { TransactionTracker } from '../transaction-tracker.js';
-import { DatabaseError, serializationFailure } from '../database-error.js';
 import { instrumentPgPool } from '../instrument-pool.js';
 import { wrapPgPool } from '../pools.js';
 import { createAdapter, readPoolOption } from './adapter.js';
@@ -20,7 +19,6 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
     toTypeOrmRows(await manager.query(text, [...values]));
   const source = dataSource as unknown as Pick<StanSql<Manager>, 'transaction'> & {
     isInitialized?: boolean;
-    options?: { isolationLevel?: string };
   };
   // The pool exists only after the data source has been initialized.
   const findPool = readPoolOption(options.pool, 'fromTypeOrm()', () => {
@@ -31,36 +29,21 @@ export function fromTypeOrm<Manager extends TypeOrmManagerLike>(
   const getPool = Object.assign(() => findPool(), {
     getWarning: () => (source.isInitialized === false ? undefined : findPool.getWarning?.()),
   });
-  // TypeORM sets the isolation level with a statement of its own. That is left out while every connection has it as its default.
-  let isDefault: boolean | undefined;
-  const transaction: StanSql<Manager>['transaction'] = (work) => {
-    const usesDefault = isDefault === true && getPool() !== undefined && source.options?.isolationLevel === undefined;
-    const begin: typeof source.transaction = (steps) =>
-      usesDefault ? source.transaction(steps) : dataSource.transaction('READ COMMITTED', steps);
-    const check = async (manager: Manager, tracker: TransactionTracker): Promise<void> => {
-      if ((await readDefaultIsolation(manager, tracker)) === 'read committed') return void (isDefault ??= true);
-      isDefault = false;
-      // As a conflict, an event's transaction is repeated at once.
-      if (usesDefault)
-        throw new DatabaseError('default_transaction_isolation has changed; try again', serializationFailure);
-    };
-    return transact({ begin, query, check }, work);
-  };
-  return createAdapter(getPool, { transaction, query, configuredIsolation: source.options?.isolationLevel });
+  const begin: typeof source.transaction = (steps) => source.transaction(steps);
+  return createAdapter(getPool, { transaction: (work) => transact({ begin, query, check }, work), query });
 }
 
 /**
- * Takes the level that came with the store's record, unless a statement has failed or is still running. The round trip of SHOW
- * then reveals an aborted transaction, and lets the running statement's successor precede the COMMIT.
+ * Needs no statement unless one has failed or is still running. The round trip then reveals an aborted transaction, and lets
+ * the running statement's successor precede the COMMIT.
  */
-async function readDefaultIsolation(manager: TypeOrmManagerLike, tracker: TransactionTracker): Promise<unknown> {
+async function check(manager: TypeOrmManagerLike, tracker: TransactionTracker): Promise<void> {
   if (tracker.info !== undefined) {
     // A statement that the handler has not awaited may still be on its way through TypeORM.
     await new Promise((resolve) => setImmediate(resolve));
-    if (tracker.isReadyToCommit) return tracker.info.defaultIsolation;
+    if (tracker.isReadyToCommit) return;
   }
-  const [row] = toTypeOrmRows(await manager.query('SHOW default_transaction_isolation', []));
-  return row?.['default_transaction_isolation'];
+  await manager.query('SELECT 1 AS sound', []);
 }
 
 /** TypeORM returns `[rows, count]` for UPDATE and DELETE. */
@@ -78,5 +61,6 @@ export interface TypeOrmManagerLike {
 
 /** The part of TypeORM's `DataSource` that `fromTypeOrm()` needs. @publicApi */
 export interface TypeOrmDataSourceLike<Manager extends TypeOrmManagerLike> {
+  /** TypeScript infers `Manager` from this last overload. The adapter calls the one without a level. */
   transaction<T>(isolation: 'READ COMMITTED', work: (manager: Manager) => Promise<T>): Promise<T>;
 }
