@@ -19,6 +19,8 @@ import { withoutWriteWatch } from '../store/transaction-context.js';
 import { backoffDelayMs } from '../util/backoff.js';
 import { systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
+import { ConflictQueue } from './conflict-queue.js';
+import { endTransaction } from './transaction-end.js';
 
 /** A handler with the option `version` or `inbox`, whose events take effect exactly once. */
 export interface GatedHandler {
@@ -113,6 +115,9 @@ export type ParkingEvent = EventParkedEvent | EventUnparkedEvent | GapOpenEvent;
 /** After this many attempts, a transaction conflict counts as a failure of the store. */
 const maxConflictAttempts = 6;
 
+/** After this many conflicts, a transaction enters the `ConflictQueue`. */
+const queueAfterConflicts = 2;
+
 /** Full jitter, so that conflicting transactions do not restart together. */
 const conflictBackoff = { delayMs: 50, maxDelayMs: 1_600, jitter: 1 };
 
@@ -135,45 +140,74 @@ export async function inTransaction<T>(
   work: TransactionWork<T>,
   clock: Pick<Clock, 'after'> = systemClock,
 ): Promise<T> {
-  const isConflict = (error: unknown): boolean => tryInspect(() => store.isConflict(error)) === true;
-  for (let runs = 1; ; runs += 1) {
-    /** `thrown` is what the store gets. */
-    let failure: { readonly error: unknown; readonly thrown: unknown } | undefined;
-    let hasBegun = false as boolean;
-    const run: RunHandler = async (handler, delivery) => {
-      hasBegun = true;
-      const known = delivery?.replacedErrors?.length;
-      try {
-        await handler();
-      } catch (error) {
-        failure = { error, thrown: error };
-        if (isUnfinished(error)) throw error;
-      }
-      // A write conflict does not count as a failure, even if a filter or interceptor has replaced the error.
-      const conflict = delivery?.replacedErrors?.slice(known).find(isConflict);
-      if (conflict !== undefined) failure = { error: failure?.error ?? conflict, thrown: conflict };
-      if (failure !== undefined) throw failure.thrown;
-    };
-    const attempt = (tx: unknown): Promise<T> => {
-      // The store may retry the callback itself, so reset the state of the previous attempt.
-      failure = undefined;
-      hasBegun = false;
-      // The store may wait for these calls too, but their errors are the handler's.
-      return work(tx, (handler, delivery) => run(() => withOutboxCalls(tx, handler), delivery));
-    };
-    try {
-      return await withoutWriteWatch(() => store.transaction(attempt));
-    } catch (error) {
-      // Neither of these may be repeated at once: the handler's writes have stayed, or it is still running.
-      if (hasBegun && (isTransactionError(error) || isUnfinished(error))) throw error;
-      if ((isConflict(error) || (failure !== undefined && isConflict(failure.thrown))) && runs < maxConflictAttempts) {
-        await conflictPause(runs, clock);
-        continue;
-      }
-      // Throw the original error, which the store's adapter may have wrapped.
-      if (failure !== undefined) throw failure.error;
-      throw new EventStoreError(action, { cause: error }, hasBegun);
+  const queue = ConflictQueue.of(store);
+  let leaveQueue: (() => void) | undefined;
+  try {
+    for (let runs = 1; ; runs += 1) {
+      if (leaveQueue === undefined && !queue.isEmpty) await queue.untilEmpty();
+      const startedAtMs = systemClock.nowMs();
+      const outcome = await attemptTransaction(store, action, work);
+      if ('result' in outcome) return outcome.result;
+      if (!outcome.isConflict || runs === maxConflictAttempts) throw outcome.error;
+      const tookMs = systemClock.nowMs() - startedAtMs;
+      await conflictPause(runs, clock);
+      // Time for two attempts and a pause, since it may lose once more to a transaction that is already running.
+      if (runs === queueAfterConflicts) leaveQueue = await queue.enter(1_000 + 2 * tookMs);
     }
+  } finally {
+    leaveQueue?.();
+  }
+}
+
+async function attemptTransaction<T>(
+  store: StanEventStore,
+  action: string,
+  work: TransactionWork<T>,
+): Promise<{ readonly result: T } | { readonly error: unknown; readonly isConflict: boolean }> {
+  const isConflict = (error: unknown): boolean => tryInspect(() => store.isConflict(error)) === true;
+  /** `thrown` is what the store gets. */
+  let failure: { readonly error: unknown; readonly thrown: unknown } | undefined;
+  let hasBegun = false as boolean;
+  let handled: object | undefined;
+  const run: RunHandler = async (handler, delivery) => {
+    hasBegun = true;
+    handled ??= delivery;
+    const known = delivery?.replacedErrors?.length;
+    try {
+      await handler();
+    } catch (error) {
+      failure = { error, thrown: error };
+      if (isUnfinished(error)) throw error;
+    }
+    // A write conflict does not count as a failure, even if a filter or interceptor has replaced the error.
+    const conflict = delivery?.replacedErrors?.slice(known).find(isConflict);
+    if (conflict !== undefined) failure = { error: failure?.error ?? conflict, thrown: conflict };
+    if (failure !== undefined) throw failure.thrown;
+  };
+  const attempt = async (tx: unknown): Promise<T> => {
+    // The store may retry the callback itself, so end the previous attempt.
+    if (hasBegun) await endTransaction(handled, failure ?? { error: new EventStoreError(action, {}, true) });
+    failure = undefined;
+    hasBegun = false;
+    // The store may wait for these calls too, but their errors are the handler's.
+    return work(tx, (handler, delivery) => run(() => withOutboxCalls(tx, handler), delivery));
+  };
+  try {
+    const result = await withoutWriteWatch(() => store.transaction(attempt));
+    await endTransaction(handled);
+    return { result };
+  } catch (cause) {
+    // Neither of these may be repeated at once: the handler's writes have stayed, or it is still running.
+    const isFinal = hasBegun && (isTransactionError(cause) || isUnfinished(cause));
+    // The store's adapter may have wrapped the handler's error.
+    const { error } = isFinal
+      ? { error: cause }
+      : (failure ?? { error: new EventStoreError(action, { cause }, hasBegun) });
+    await endTransaction(handled, { error });
+    return {
+      error,
+      isConflict: !isFinal && (isConflict(cause) || (failure !== undefined && isConflict(failure.thrown))),
+    };
   }
 }
 

@@ -1,6 +1,7 @@
 import { BatchRun } from '../../core/batches/batch-run.js';
 import type { BatchScope } from '../../core/batches/batch-run.js';
 import type { HandlerDelivery } from '../../core/delivery/run.js';
+import { onTransactionEnd } from '../../core/exactly-once/transaction-end.js';
 import type { HandleObserver } from '../../core/observe/handle-observer.js';
 import type { HandleAttributes } from '../../core/options/server-and-client.js';
 import { isPattern } from '../../core/options/subject-patterns.js';
@@ -23,21 +24,49 @@ export class HandlerRunner {
    * Runs a handler to completion. Returns undefined if it finished synchronously; rejects if it failed, and never
    * throws.
    * @param sequence - identifies the delivery in its pipeline; a replay has its own
-   * @param transaction - set if the handler has the option `version` or `inbox`
    */
   run(
     observed: ObservedHandler,
     sequence: number,
     data: unknown,
     delivery: HandlerDelivery,
-    transaction?: unknown,
   ): Promise<void> | undefined {
     const { handler, observer, batchScope, onAck } = observed;
-    const context = new StanContext(delivery, transaction, batchScope, onAck);
+    const context = new StanContext(delivery, undefined, batchScope, onAck);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
     if (!observer.isOn()) return this.runToEnd(observed, data, context, delivery);
     const run = (): Promise<void> => this.runToEnd(observed, data, context, delivery) ?? Promise.resolve();
     return observer.observe(sequence, this.toAttributes(handler, delivery, context), run);
+  }
+
+  /** Like `run()`, for a handler with `version` or `inbox`. Observers see the run end with its transaction, not before. */
+  runInTransaction(
+    observed: ObservedHandler,
+    data: unknown,
+    delivery: HandlerDelivery,
+    transaction: unknown,
+  ): Promise<void> | undefined {
+    const { handler, observer, batchScope, onAck } = observed;
+    const { sequence } = delivery.message;
+    const context = new StanContext(delivery, transaction, batchScope, onAck);
+    if (!observer.isOn()) return this.runToEnd(observed, data, context, delivery);
+    let running: Promise<void> | undefined;
+    const run = async (): Promise<void> => {
+      const ended = new Promise<{ readonly error: unknown } | undefined>((resolve) =>
+        onTransactionEnd(delivery, (failure) => {
+          resolve(failure);
+          return reported;
+        }),
+      );
+      running = (async () => this.runToEnd(observed, data, context, delivery))();
+      const failure = await ended;
+      if (failure !== undefined) throw failure.error;
+    };
+    const reported: Promise<void> = observer.observe(sequence, this.toAttributes(handler, delivery, context), run).then(
+      () => observer.end(sequence, 'acked'),
+      () => observer.end(sequence, 'redelivery'),
+    );
+    return running;
   }
 
   /** Runs a handler again for a `StanBatch` that needs fresh items; see `BatchRun`. */

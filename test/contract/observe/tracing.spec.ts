@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { runDeadLetters } from '../../../lib/cli/dead-letters/run-dead-letters.js';
 import { NonRetriableException, durableQueue } from '../../../lib/index.js';
 import { openTelemetry } from '../../../lib/telemetry/opentelemetry/index.js';
+import { MemoryEventStore } from '../../../lib/testing/memory-event-store.js';
 import type { Contract } from '../../support/contract.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
@@ -37,6 +38,34 @@ contract('tracing', (t) => {
     expect(runs.map((run) => run.status.code)).toEqual([SpanStatusCode.ERROR, SpanStatusCode.UNSET]);
     expect(getParentId(published)).toBe(getSpanId(runs[1]));
     expect(getParentId(processed)).toBe(getSpanId(published));
+  });
+
+  it("ends a run's span with its transaction, so that a failed commit is an error", async () => {
+    const [traces, subject, store] = [recordTraces(), fresh('paid'), new MemoryEventStore()];
+    const transaction = store.transaction.bind(store);
+    const spansAtCommit: number[] = [];
+    let hasRun = false;
+    store.transaction = (work) =>
+      transaction(async (tx) => {
+        const result = await work(tx);
+        if (!hasRun) return result;
+        hasRun = false;
+        if (spansAtCommit.push(traces.named(`process ${subject}`).length) === 1) throw new Error('the commit fails');
+        return result;
+      });
+    const options = {
+      ...durableQueue('orders'),
+      inbox: { id: 'delivery' },
+      retry: { attempts: 2, delayMs: 0 },
+    } as const;
+    const listener = listenerFor(subject, options, () => void (hasRun = true));
+    await t.app({ controllers: [listener], server: { store, telemetry: openTelemetry() } });
+    await (await t.client()).emitAsync(subject, {});
+    await t.eventually(() => traces.named(`process ${subject}`).length === 2);
+    const [failed, committed] = traces.named(`process ${subject}`);
+    expect(failed.attributes['error.type']).toBe('STAN_EVENT_STORE_FAILED');
+    expect([failed.status.code, committed.status.code]).toEqual([SpanStatusCode.ERROR, SpanStatusCode.UNSET]);
+    expect(spansAtCommit).toEqual([0, 1]);
   });
 
   it('sets server, destination and client attributes on each span, but never the payload', async () => {

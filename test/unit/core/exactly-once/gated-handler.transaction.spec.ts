@@ -8,6 +8,7 @@ import {
 import { inTransaction } from '../../../../lib/core/exactly-once/gated-handler.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
 import { FakeClock, settled } from '../../../support/fake-clock.js';
+import { eventually, latch } from '../../../support/wait.js';
 
 class Conflict extends Error {}
 
@@ -38,6 +39,23 @@ describe('an event store transaction', () => {
     await clock.advance(1_000);
     await expect(outcome).resolves.toBe('counted');
     expect(runs).toBe(2);
+  });
+
+  it('runs ahead of new transactions after its second conflict', async () => {
+    const [order, third] = [[] as string[], latch()];
+    const noPause = { after: (_ms, callback) => (callback(), () => undefined) };
+    const work = async () => {
+      if (order.push('loser') < 3) throw new Conflict();
+      await third.promise;
+      order.push('loser commits');
+    };
+    const loser = inTransaction(store, 'count an event', work, noPause);
+    await eventually(() => order.length === 3);
+    const next = inTransaction(store, 'count an event', async () => order.push('new'));
+    await settled();
+    third.open();
+    await Promise.all([loser, next]);
+    expect(order.slice(3)).toEqual(['loser commits', 'new']);
   });
 
   it('runs at most six times, whether the handler or the store hits the conflict', async () => {
