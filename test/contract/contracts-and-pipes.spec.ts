@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { ValidationPipe } from '@nestjs/common';
 import type { ArgumentMetadata, PipeTransform, ValidationPipeOptions } from '@nestjs/common';
 import { Expose, Transform, Type } from 'class-transformer';
-import { Allow, IsArray, IsBoolean, IsDate, IsInt, IsOptional, IsString, Max, ValidateNested } from 'class-validator';
+import { Allow, IsArray, IsBoolean, IsDate, IsInt, IsOptional, IsString, ValidateNested } from 'class-validator';
 import { defineEvents, defineRequests, firstVersion, StanBatch, StanEventPattern } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
@@ -48,14 +48,12 @@ class Implicit {
 const nested = { total: { amount: 19.99 }, lines: [{ amount: 0.5 }] };
 
 /** The class, what is sent, and the handler's values. */
-const changingClasses = [
+const classes = [
   [Cents, { amount: 19.99 }, { amount: 1999 }],
   [Flag, { isPaid: 'true' }, { isPaid: true }],
   [Renamed, { user_id: 'u1' }, { userId: 'u1' }],
   [Split, { tags: 'a,b' }, { tags: ['a', 'b'] }],
   [Nested, nested, { total: { amount: 1999 }, lines: [{ amount: 50 }] }],
-] as const;
-const stableClasses = [
   [Plain, { id: 1, extra: true }, { id: 1 }],
   [Dated, { at: iso }, { at: new Date(iso) }],
   [Trimmed, { name: ' Ada ' }, { name: 'Ada' }],
@@ -68,7 +66,6 @@ const pipeOptions: Record<string, ValidationPipeOptions> = {
   whitelist: { whitelist: true },
   transform: { transform: true },
   'transform and a strict whitelist': { transform: true, whitelist: true, forbidNonWhitelisted: true },
-  enableImplicitConversion: implicit,
 };
 
 const transforming = () => new ValidationPipe({ transform: true, whitelist: true });
@@ -113,21 +110,12 @@ contract('a contract with a ValidationPipe', (t) => {
     ['an event', receive],
     ['a request', request],
   ])('converts %s once', (_, deliver) => {
-    describe.each(Object.entries(pipeOptions))('with %s', (name, options) => {
-      for (const [type, sent, expected] of changingClasses)
+    describe.each(Object.entries(pipeOptions))('with %s', (_name, options) => {
+      for (const [type, sent, expected] of classes)
         it(`keeps the contract's result for ${type.name}`, async () => {
           const received = await deliver(type, sent, { pipes: [new ValidationPipe(options)] });
           expect(received).toEqual(expected);
           expect(received).toBeInstanceOf(type);
-        });
-
-      for (const [type, sent, expected] of stableClasses)
-        it(`keeps the pipe's result for ${type.name}`, async () => {
-          const received = await deliver(type, sent, { pipes: [new ValidationPipe(options)] });
-          const isConverted = type === Implicit && options === implicit;
-          expect(received).toEqual(isConverted ? { at: new Date(iso), count: 3 } : expected);
-          // Without `transform`, a pipe that has options returns a plain object.
-          expect(Object.getPrototypeOf(received)).toBe((name === 'whitelist' ? Object : type).prototype);
         });
     });
   });
@@ -150,6 +138,18 @@ contract('a contract with a ValidationPipe', (t) => {
     it('in a second ValidationPipe', async () => {
       const pipes = [transforming(), transforming()];
       expect(await receive(Cents, { amount: 19.99 }, { pipes })).toEqual({ amount: 1999 });
+    });
+
+    it('the copy that an earlier pipe has made', async () => {
+      const pipes = [{ transform: (value) => (value instanceof Cents ? { ...value } : value) }, transforming()];
+      expect(await receive(Cents, { amount: 19.99 }, { pipes })).toEqual({ amount: 1999 });
+    });
+
+    it('an absent property that a transform would turn into false', async () => {
+      class Invited {
+        @Transform(({ value }) => value === 'true') @IsOptional() isActive = undefined;
+      }
+      expect(await receive(Invited, {})).toEqual({ isActive: undefined });
     });
 
     it('an upcast event', async () => {
@@ -205,70 +205,6 @@ contract('a contract with a ValidationPipe', (t) => {
     });
   });
 
-  describe('lets the pipe convert a class', () => {
-    let ticks = 0;
-    class Sku {
-      readonly kind = 'sku';
-      // eslint-disable-next-line no-restricted-syntax -- a value class of an app
-      readonly #text: string;
-      constructor(text) {
-        this.#text = text;
-      }
-      toString() {
-        return this.#text;
-      }
-    }
-    // With the target ES2022 or later, a field that is absent from the payload is defined as undefined.
-    class WithDefault extends Implicit {
-      @IsOptional() @Transform(({ value }) => value ?? []) extra = undefined;
-    }
-    class WithId extends Implicit {
-      @Expose() @Transform(() => randomUUID()) @Allow() extra!: string;
-    }
-    class WithTime extends Implicit {
-      @Expose() @Transform(() => new Date((ticks += 1))) @Allow() extra!: Date;
-    }
-    class WithSku extends Implicit {
-      @Type(() => String) @Transform(({ value }) => new Sku(value)) @Allow() extra!: Sku;
-    }
-
-    it.each([
-      ['whose transform gives an absent property a default', WithDefault, {}, []],
-      ['that generates an id', WithId, {}, expect.any(String)],
-      ['that reads the time', WithTime, {}, expect.any(Date)],
-      ['with a value that has private fields', WithSku, { extra: 'A-1' }, expect.any(Sku)],
-    ])('%s', async (_, type, sent, extra) => {
-      const received = await receive(type, { at: iso, count: '3', ...sent }, { pipes: [new ValidationPipe(implicit)] });
-      expect(received).toEqual({ at: new Date(iso), count: 3, extra });
-    });
-
-    it('to the base class that the parameter declares', async () => {
-      class WithEmail extends Implicit {
-        @IsString() email!: string;
-      }
-      const pipes = [new ValidationPipe({ ...implicit, whitelist: true })];
-      const received = await receive(WithEmail, { at: iso, count: '3', email: 'a@b.c' }, { type: Implicit, pipes });
-      expect(received).toEqual({ at: new Date(iso), count: 3 });
-    });
-
-    it('with an async transform, and starts no call that the handler cannot await', async () => {
-      let calls = 0;
-      class Lookup {
-        @Transform(async ({ value }) => ((calls += 1), await value)) @Allow() user!: unknown;
-      }
-      class WithLookup {
-        @Type(() => Lookup) @Allow() lookup!: Lookup;
-      }
-      const received = (await receive(
-        WithLookup,
-        { lookup: { user: 7 } },
-        { pipes: [new ValidationPipe(implicit)] },
-      )) as WithLookup;
-      expect(await received.lookup.user).toBe(7);
-      expect(calls).toBe(2);
-    });
-  });
-
   describe('keeps the subtype of a discriminator', () => {
     class Method {
       declare kind?: string;
@@ -314,34 +250,18 @@ contract('a contract with a ValidationPipe', (t) => {
     expect(calls).toContainEqual([{ amount: 1999 }, Cents]);
   });
 
-  it('lets the pipe add the default of a property that has no validator', async () => {
-    class Sourced extends Plain {
-      source = 'web';
-    }
-    const pipes = [new ValidationPipe({ transform: true })];
-    expect(await receive(Sourced, { id: 1 }, { pipes })).toEqual({ id: 1, source: 'web' });
-  });
-
-  it("lets the pipe convert and validate a class that is not the contract's", async () => {
-    class SmallAmount {
-      @Max(1000) amount!: number;
-    }
-    expect(await receive(Cents, { amount: 1 }, { type: SmallAmount })).toBeInstanceOf(SmallAmount);
-    expect(await receive(Cents, { amount: 19.99 }, { type: SmallAmount })).toBe('failed');
-  });
-
   it('lets the pipe convert the payload of a handler without a contract', async () => {
     expect(await receive(undefined, { amount: 19.99 }, { type: Cents })).toEqual({ amount: 1999 });
   });
 
-  describe('with enableImplicitConversion and a class whose transform is not idempotent', () => {
+  describe('with enableImplicitConversion and a Readonly parameter', () => {
     const sent = { amount: 19.99, at: iso };
 
     it('converts neither the amount again nor a date without @Type()', async () => {
       class Payment extends Cents {
         @Allow() at!: Date;
       }
-      expect(await receive(Payment, sent, { pipes: [new ValidationPipe(implicit)] })).toEqual({
+      expect(await receive(Payment, sent, { type: Object, pipes: [new ValidationPipe(implicit)] })).toEqual({
         amount: 1999,
         at: iso,
       });
@@ -351,7 +271,7 @@ contract('a contract with a ValidationPipe', (t) => {
       class Payment extends Cents {
         @Type(() => Date) @Allow() at!: Date;
       }
-      const received = await receive(Payment, sent, { pipes: [new ValidationPipe(implicit)] });
+      const received = await receive(Payment, sent, { type: Object, pipes: [new ValidationPipe(implicit)] });
       expect(received).toEqual({ amount: 1999, at: new Date(iso) });
     });
   });

@@ -281,7 +281,7 @@ contract('typed events', (t) => {
         ),
       ],
     });
-    const data = { price: 3, id: '1', extra: [1, { a: null }] };
+    const data = { price: 3, id: '1' };
     await (await t.client()).emitAsync(subject, data);
     await (await t.client({ contract: defineEvents({ [subject]: order }) })).emitAsync(subject, data);
     await eventually(() => bytes.length === 2);

@@ -79,16 +79,16 @@ contract('publishing', (t) => {
     await eventually(() => expect(recorder.data).toEqual(values));
   });
 
-  it('lists in the receipt the values that JSON could not represent', async () => {
-    const subject = fresh('emptied');
+  it('refuses a nested value that JSON cannot represent, and stores nothing', async () => {
+    const subject = fresh('orders');
     const client = await t.client();
-    const order = { id: 1, total: new Map([['EUR', 5]]), lines: [{ tags: new Set(['a']) }] };
-    const receipt = await client.emitAsync(subject, { order });
-    expect(receipt.emptied).toEqual(['order.total', 'order.lines.0.tags']);
-    expect(await client.emitAsync(subject, { order: {} })).not.toHaveProperty('emptied');
-    const messages = await (await t.rawClient()).readAll(subject, 2);
-    expect(messages).toHaveLength(2);
-    expect(messages[0]!.getData()).toBe('{"order":{"id":1,"total":{},"lines":[{"tags":{}}]}}');
+    await expect(client.emitAsync(subject, { order: { lines: [{ tags: new Set(['a']) }] } })).rejects.toMatchObject({
+      code: 'STAN_SERIALIZATION_FAILED',
+      message: expect.stringContaining('"order.lines.0.tags"'),
+    });
+    await client.emitAsync(subject, { order: {} });
+    const [first] = await (await t.rawClient()).readAll(subject, 1);
+    expect(first!.getData()).toBe('{"order":{}}');
   });
 
   it('A2 accepts a payload of exactly the maximum size, and rejects one more byte without side effects', async () => {

@@ -33,7 +33,7 @@ contract('what a contract sends', (t) => {
     const stored: unknown[] = [];
     await t.app({ controllers: [listenerFor(subject, {}, (data) => void stored.push(data))] });
     const store = new MemoryEventStore({ sweepMs: 20 });
-    const { app, log } = await startServiceApp(t.broker, {
+    const { app } = await startServiceApp(t.broker, {
       options: { service: fresh('shop'), contract: defineEvents({ [subject]: definition }), store, outbox: true },
     });
     async function send(data: object): Promise<unknown> {
@@ -42,8 +42,7 @@ contract('what a contract sends', (t) => {
       await t.eventually(() => stored.length > 0);
       return stored.pop();
     }
-    const getWarnings = () => log.filter(({ text }) => text.includes('toJSON')).map(({ text }) => text);
-    return { subject, send, getWarnings };
+    return { send };
   }
 
   describe.each(['the client', 'the outbox'])('through %s', (via) => {
@@ -55,44 +54,29 @@ contract('what a contract sends', (t) => {
     it.each([
       ['a class', Account],
       ['a type', payload<Account>()],
-    ])('version 2 of %s ignores toJSON(), and warns once', async (_, schema) => {
+    ])('toJSON() decides what is stored for each version of %s', async (_, schema) => {
       class User {
         id = 1;
         passwordHash = 'secret';
         toJSON() {
-          expect.unreachable();
+          return { id: this.id };
         }
       }
-      const { subject, send, getWarnings } = await start(
-        firstVersion(Account).next(schema, (old) => old),
-        via,
-      );
-      await send(new User());
-      expect(await send(new User())).toEqual({ id: 1, passwordHash: 'secret', schemaVersion: 2 });
-      expect(getWarnings()).toEqual([expect.stringContaining(subject)]);
-      expect(getWarnings()[0]).not.toContain('secret');
+      const versions = firstVersion(Account).next(schema, (old) => old);
+      expect(await (await start(schema, via)).send(new User())).toEqual({ id: 1 });
+      expect(await (await start(versions, via)).send(new User())).toEqual({ id: 1, schemaVersion: 2 });
     });
-  });
 
-  class Hiding {
-    id = 1;
-    token = 'secret';
-    toJSON() {
-      return { id: 1 };
-    }
-  }
-
-  it.each([
-    ['version 1', Account, new Hiding()],
-    [
-      'an own property',
-      firstVersion(Account).next(Account, (old) => old),
-      { id: 1, token: 'secret', toJSON: () => ({ id: 1 }) },
-    ],
-  ])('toJSON() decides what is stored for %s, without a warning', async (_, definition, data) => {
-    const { send, getWarnings } = await start(definition, 'the client');
-    expect(await send(data)).toEqual({ id: 1 });
-    expect(getWarnings()).toEqual([]);
+    it('an event has its defaults, and is refused with an undeclared property', async () => {
+      class Member extends Account {
+        @IsString() plan = 'free';
+      }
+      const { send } = await start(Member, via);
+      await expect(send({ id: 1, passwordHash: 'secret' })).rejects.toMatchObject({
+        issues: [{ path: 'passwordHash' }],
+      });
+      expect(await send({ id: 2 })).toEqual({ id: 2, plan: 'free' });
+    });
   });
 
   it('a request and a reply keep their discriminator, also if they are sent twice', async () => {

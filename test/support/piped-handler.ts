@@ -37,7 +37,7 @@ export function createController(
 export async function startPipedHandler(schema, setUp: PipedHandler = {}) {
   const { pipes = [], interceptor, Pattern = defineEvents({ paid: schema }).EventPattern('paid') } = setUp;
   let received = latch<never>();
-  const { app, server, driver, warnings } = await startFakeApp({
+  const { app, server, driver } = await startFakeApp({
     controllers: [createController(Pattern, { type: schema, ...setUp }, (data) => received.open(data))],
     server: setUp.server,
     configure(app) {
@@ -54,24 +54,5 @@ export async function startPipedHandler(schema, setUp: PipedHandler = {}) {
       driver.subscriptions[0].deliver({ data: JSON.stringify(sent) });
       return received.wait();
     },
-    pipeWarnings: () => warnings().filter((text) => text.includes('ValidationPipe')),
   };
-}
-
-/** Like the ObjectId of bson 5: it has no enumerable field, and is random without an argument. */
-export class HiddenId {
-  // eslint-disable-next-line no-restricted-syntax -- a value class of a library
-  readonly #hex: string;
-
-  constructor(id?: string | HiddenId) {
-    this.#hex = id === undefined ? crypto.randomUUID() : String(id);
-  }
-
-  toString(): string {
-    return this.#hex;
-  }
-
-  toJSON(): string {
-    return this.#hex;
-  }
 }

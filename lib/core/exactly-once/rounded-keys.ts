@@ -22,8 +22,8 @@ export function checkForRoundedKey(
   if (!dependsOnUnsafeNumber(derived, data) && !containsRoundedNumber(derived.key, bytes)) return undefined;
   const received =
     `${describeValue(derived.key)}, which comes from a number above ${Number.MAX_SAFE_INTEGER}. JSON.parse rounds such ` +
-    'numbers, so distinct events would be skipped as duplicates: publish the id as a string, or use a deserializer ' +
-    'that keeps its digits';
+    'numbers, so distinct events would be skipped as duplicates: publish the id as a string, or set longIntegers ' +
+    "to 'string'";
   return new UnusableKeyError(subject, sequence, derived.option, 'an exact id', received);
 }
 

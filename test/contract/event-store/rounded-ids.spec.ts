@@ -1,6 +1,6 @@
 // @module-tag slow
 import { durableQueue, parseDeadLetter } from 'nestjs-stan';
-import type { StanDeserializer, StanSubscriptionOptions } from 'nestjs-stan';
+import type { LongIntegers, StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
 import { contract, listenerFor } from '../../support/contract.js';
@@ -16,20 +16,8 @@ const key = ({ id }: Payment) => String(id);
 const inbox = { id: key };
 const version = { stream: 'payment', key, version: (payment: Payment) => payment.version, waitMs: 0 };
 
-/** The deserializer that the manual recommends. */
-const longIntegersAsStrings: StanDeserializer = {
-  deserialize(bytes) {
-    const json = new TextDecoder('utf-8', { fatal: true })
-      .decode(bytes)
-      .replace(/"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g, (token) =>
-        /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token,
-      );
-    return JSON.parse(json) as unknown;
-  },
-};
-
 contract('64-bit ids that are published as JSON numbers', (t) => {
-  async function run(options: StanSubscriptionOptions, events: [string, number][], deserializer?: StanDeserializer) {
+  async function run(options: StanSubscriptionOptions, events: [string, number][], longIntegers?: LongIntegers) {
     const [subject, dead] = [fresh('payment'), fresh('dead')];
     const outcomes: string[] = [];
     const errors: string[] = [];
@@ -44,7 +32,7 @@ contract('64-bit ids that are published as JSON numbers', (t) => {
     const subscription = durableQueue(fresh('billing'));
     const { server } = await t.app({
       controllers,
-      server: { store: new MemoryEventStore(), subscription, deserializer },
+      server: { store: new MemoryEventStore(), subscription, longIntegers },
     });
     server.on('deliverySkipped', () => outcomes.push('skipped'));
     server.on('parked', () => outcomes.push('parked'));
@@ -56,28 +44,41 @@ contract('64-bit ids that are published as JSON numbers', (t) => {
 
   const [first, second] = ['1790000000000000001', '1790000000000000002'];
 
+  it('become a dead letter by default', async () => {
+    const result = await run({}, [[first, 0]]);
+    expect(result).toEqual({ outcomes: [], errors: [expect.stringMatching(/"id" is an integer.*longIntegers/)] });
+  });
+
   it.each([
     ['a duplicate in the inbox', { inbox }, 'inbox.id'],
     ['a stale version', { version }, 'version.key'],
-  ])('become a dead letter instead of %s', async (_, options, option) => {
-    const { outcomes, errors } = await run(options, [
-      [first, 0],
-      [second, 0],
-    ]);
+  ])('that are rounded become a dead letter instead of %s', async (_, options, option) => {
+    const { outcomes, errors } = await run(
+      options,
+      [
+        [first, 0],
+        [second, 0],
+      ],
+      'number',
+    );
     expect(outcomes).toEqual(['handled 1790000000000000000']);
-    expect(errors).toEqual([expect.stringMatching(new RegExp(`${option}.*JSON.parse rounds.*deserializer`))]);
+    expect(errors).toEqual([expect.stringMatching(new RegExp(`${option}.*JSON.parse rounds.*longIntegers`))]);
   });
 
-  it('are parked, but become a dead letter instead of being merged with another parked event', async () => {
-    const { outcomes, errors } = await run({ version }, [
-      [first, 5],
-      [second, 5],
-    ]);
+  it('that are rounded are parked, but become a dead letter instead of being merged with another parked event', async () => {
+    const { outcomes, errors } = await run(
+      { version },
+      [
+        [first, 5],
+        [second, 5],
+      ],
+      'number',
+    );
     expect(outcomes).toEqual(['parked']);
     expect(errors).toEqual([expect.stringContaining('JSON.parse rounds')]);
   });
 
-  it('stay distinct with a deserializer that keeps their digits, and true duplicates are skipped', async () => {
+  it('stay distinct as strings, and true duplicates are skipped', async () => {
     const result = await run(
       { inbox },
       [
@@ -85,7 +86,7 @@ contract('64-bit ids that are published as JSON numbers', (t) => {
         [second, 0],
         [first, 0],
       ],
-      longIntegersAsStrings,
+      'string',
     );
     expect(result).toEqual({ outcomes: [`handled ${first}`, `handled ${second}`, 'skipped'], errors: [] });
   });

@@ -195,13 +195,16 @@ contract(
         expect(handler).not.toHaveBeenCalled();
       });
 
-      it('is sent empty with one warning if it is a property', async () => {
-        const { ask, lines, subject } = await start(() => ({ seats: new Set([1]), none: {} }));
-        for (const tags of [new Map(), new Set()]) expect(await ask({ tags })).toEqual({ seats: {}, none: {} });
-        expect(lines('warn')).toEqual([
-          expect.stringContaining(`"tags" in the request for "${subject}" is sent without its contents`),
-          expect.stringContaining(`"seats" in the reply for "${subject}" is sent without its contents`),
-        ]);
+      it('is refused with its path if it is a property', async () => {
+        const { ask, lines } = await start(() => ({ seats: new Set([1]), none: {} }));
+        await expect(ask({ tags: new Map() })).rejects.toThrow(/request cannot be serialized: "tags"/);
+        await expect(ask({})).rejects.toEqual(internalError);
+        expect(lines('error')).toEqual([expect.stringContaining('the reply cannot be serialized: "seats"')]);
+      });
+
+      it('does not fail an error reply', async () => {
+        const { ask } = await start(throwing(new RpcException({ code: 'sold out', seats: new Set([1]), left: NaN })));
+        await expect(ask()).rejects.toEqual({ code: 'sold out', seats: {}, left: null });
       });
     });
 

@@ -399,9 +399,8 @@ describePages('docs/guide', {
       expect(log.mock.calls).toEqual([[30]]);
     });
 
-    it('declares no class for a Readonly parameter, and keeps a field with @Allow()', async () => {
-      const { billing, PaymentsListener } = await importCode(blocks()[1]);
-      expect(Reflect.getMetadata('design:paramtypes', PaymentsListener.prototype, 'received')).toEqual([Object]);
+    it('converts euros to cents, and keeps a field with @Allow()', async () => {
+      const { billing } = await importCode(blocks()[1]);
       const payment = await billing.read('payment:received', { amount: 19.99, note: 'gift', other: 1 });
       expect(payment).toEqual({ amount: 1999, note: 'gift' });
     });

@@ -80,30 +80,22 @@ describe('a second burst that overflows the publish buffer in an async serialize
 });
 
 describe('emitAsync', () => {
-  it('warns about an unknown option, also in a record, and still publishes', async () => {
+  it('refuses an unknown option, also in a record', async () => {
     const { client, sent } = makeClient();
-    await client.emitAsync('ticket:created', 1, { delay: 5_000 } as never);
-    await client.emitAsync('ticket:created', new StanRecord(2, { ttl: 5 } as never));
+    await expect(client.emitAsync('ticket:created', 1, { delay: 5_000 } as never)).rejects.toThrow(
+      /"delay".*"delayMs"/,
+    );
+    await expect(client.emitAsync('ticket:created', new StanRecord(2, { ttl: 5 } as never))).rejects.toThrow(/"ttl"/);
     await client.emitAsync('ticket:created', 3, null as never);
-    expect(sent()).toEqual(['1', '2', '3']);
-    const warnings = logger.lines.filter(({ level }) => level === 'warn').map(({ text }) => text);
-    expect(warnings).toEqual([
-      expect.stringContaining('no option "delay", so it is ignored: did you mean "delayMs"?'),
-      expect.stringContaining('no option "ttl"'),
-    ]);
+    expect(sent()).toEqual(['3']);
   });
 
-  it.each([['order-1'], [['order-1']], [5_000]])(
-    'ignores %j in place of the options, with a warning',
-    async (options) => {
-      const { client, sent } = makeClient();
-      await client.emitAsync('ticket:created', 1, options as never);
-      expect(sent()).toEqual(['1']);
-      expect(logger.lines.filter(({ level }) => level === 'warn')).toMatchObject([
-        { text: expect.stringContaining('is ignored') },
-      ]);
-    },
-  );
+  it.each([['order-1'], [['order-1']], [5_000]])('refuses %j in place of the options', async (options) => {
+    const { client } = makeClient();
+    await expect(client.emitAsync('ticket:created', 1, options as never)).rejects.toMatchObject({
+      code: 'STAN_INVALID_OPTION',
+    });
+  });
 
   it('resolves with the receipt once the server has stored the event', async () => {
     const { client, drivers } = makeClient({}, { acksAtOnce: false });

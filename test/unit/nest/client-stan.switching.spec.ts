@@ -1,4 +1,4 @@
-// Warnings for code that was written for the client of Nest's NATS transport.
+// Checks for code that was written for the client of Nest's NATS transport.
 import { Logger } from '@nestjs/common';
 import { NatsRecord } from '@nestjs/microservices';
 import { ClientStan } from 'nestjs-stan';
@@ -22,10 +22,9 @@ it.each([
   ['text', (packet) => JSON.stringify(packet)],
   ['bytes', (packet) => Buffer.from(JSON.stringify(packet))],
   ['the packet', (packet) => packet],
-])('warns once of a NatsRecord if the serializer returns %s', async (_, serialize) => {
-  const { client, warn } = createClient(ClientStan, { serializer: { serialize } });
-  for (const data of [{}, new NatsRecord(1), new NatsRecord(2)]) await client.emitAsync('placed', data);
-  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(/NatsRecord.*StanRecordBuilder/));
+])('refuses a NatsRecord if the serializer returns %s', async (_, serialize) => {
+  const { client } = createClient(ClientStan, { serializer: { serialize } });
+  await expect(client.emitAsync('placed', new NatsRecord(1))).rejects.toThrow(/NatsRecord.*StanRecordBuilder/);
 });
 
 it.each(['dispatchEvent', 'publish'])('warns if a subclass overrides %s(), which is never called', (name) => {

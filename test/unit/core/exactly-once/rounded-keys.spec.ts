@@ -12,7 +12,7 @@ function check(json: string, derive: (data: Data) => string, data: unknown = JSO
   if (error !== undefined) throw error;
 }
 
-const rounded = /expected inbox\.id to return an exact id, got .*JSON\.parse rounds.*as a string.*deserializer/;
+const rounded = /expected inbox\.id to return an exact id, got .*JSON\.parse rounds.*as a string.*longIntegers/;
 const hash = (data: unknown) => createHash('sha1').update(JSON.stringify(data)).digest('hex');
 
 describe('a key that would skip an event', () => {

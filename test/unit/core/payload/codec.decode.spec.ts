@@ -13,7 +13,7 @@ function captureOutcome(read: () => unknown): unknown {
 }
 
 const captureOutcomes = (data: Buffer): unknown[] => [
-  captureOutcome(() => decodeJsonMessage({ data, text: data.toString('utf8') })),
+  captureOutcome(() => decodeJsonMessage({ data, text: data.toString('utf8') }, undefined)),
   captureOutcome(() => decodeJson(data)),
 ];
 

@@ -7,7 +7,7 @@ const fabric = { sku: 'F1', pattern: 'stripes', data: { width: 140 } };
 describe('a deserializer whose result has the fields pattern and data', () => {
   function decodeTwice(result: unknown) {
     const warnings: string[] = [];
-    const decoder = createDecoder({ deserialize: () => result }, (text) => warnings.push(text));
+    const decoder = createDecoder({ deserializer: { deserialize: () => result } }, (text) => warnings.push(text));
     decoder.decode('fabrics', Buffer.alloc(0));
     return { data: decoder.decode('fabrics', Buffer.alloc(0)), warnings };
   }
@@ -58,6 +58,11 @@ describe('the default encoder', () => {
     ['NatsRecord', new NatsRecordBuilder({ id: 1 }).build()],
     ['RmqRecord', new RmqRecordBuilder({ id: 1 }).build()],
     ['MqttRecord', new MqttRecordBuilder({ id: 1 }).build()],
+  ])('refuses a %s', (name, data) => {
+    expect(() => encodeTwice(data)).toThrow(`another transport's ${name}; use StanRecordBuilder`);
+  });
+
+  it.each([
     ['binary', Buffer.from('abc')],
     ['binary', new Uint8Array(2)],
   ])('warns once about data that is %s', (kind, data) => {

@@ -12,7 +12,7 @@ const envelope = {
   createdAt: 1_790_000_000_000,
   payload: { orderId: 1 },
 };
-const decode = (value: unknown) => createDecoder(outboxEnvelope()).decode(subject, json(value));
+const decode = (value: unknown) => createDecoder({ deserializer: outboxEnvelope() }).decode(subject, json(value));
 
 describe("an event in the envelope of Nest's outbox", () => {
   it('decodes to its payload, with id, key and headers', () => {
@@ -53,14 +53,19 @@ describe("an event in the envelope of Nest's outbox", () => {
   });
 
   it('decodes an empty payload as undefined, and rejects invalid JSON', () => {
-    expect(createDecoder(outboxEnvelope()).decode(subject, Buffer.alloc(0))).toBeUndefined();
-    expect(() => createDecoder(outboxEnvelope()).decode(subject, Buffer.from('{'))).toThrow(SyntaxError);
+    expect(createDecoder({ deserializer: outboxEnvelope() }).decode(subject, Buffer.alloc(0))).toBeUndefined();
+    expect(() => createDecoder({ deserializer: outboxEnvelope() }).decode(subject, Buffer.from('{'))).toThrow(
+      SyntaxError,
+    );
   });
 });
 
 describe('the metadata of a packet', () => {
   const decodePacket = (metadata: unknown) =>
-    createDecoder({ deserialize: () => ({ pattern: subject, data: 1, metadata }) }).decode(subject, Buffer.alloc(1));
+    createDecoder({ deserializer: { deserialize: () => ({ pattern: subject, data: 1, metadata }) } }).decode(
+      subject,
+      Buffer.alloc(1),
+    );
 
   it('provides headers with lower-case names, and skips invalid ones', () => {
     const headers = { 'X-Tenant': 'a', 'no name': 'b', number: 7, id: 'no id', key: 'no key', __proto__x: 'c' };
@@ -83,7 +88,7 @@ describe('the metadata of a packet', () => {
   it('is read from a promise of a packet too', async () => {
     const deserializer = { deserialize: async () => ({ pattern: subject, data: 1, metadata: { id: '7' } }) };
     const expected = new DecodedEvent(1, new Map([['id', '7']]));
-    expect(await createDecoder(deserializer).decode(subject, Buffer.alloc(1))).toEqual(expected);
+    expect(await createDecoder({ deserializer }).decode(subject, Buffer.alloc(1))).toEqual(expected);
   });
 
   it('overrides the transport headers by name', () => {

@@ -2,7 +2,7 @@ import { IdentityDeserializer, IncomingRequestDeserializer } from '@nestjs/micro
 import { IdentitySerializer } from '@nestjs/microservices/serializers/identity.serializer.js';
 import { describe, expect, it } from 'vitest';
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
-import { createDecoder, createEncoder, isPromise, jsonCodec } from '../../../../lib/core/payload/codec.js';
+import { createDecoder, createEncoder, isPromise } from '../../../../lib/core/payload/codec.js';
 
 const subject = 'ticket:created';
 const json = (value: unknown) => Buffer.from(JSON.stringify(value));
@@ -11,11 +11,9 @@ const sent = (encoded: unknown) => Buffer.from(encoded as string);
 
 describe('without a serializer or deserializer', () => {
   it('the codec encodes and decodes JSON synchronously', () => {
-    expect(createEncoder(undefined)).toBe(jsonCodec);
-    expect(createDecoder(undefined)).toBe(jsonCodec);
-    const bytes = sent(jsonCodec.encode(subject, { id: 1 }));
+    const bytes = sent(createEncoder(undefined).encode(subject, { id: 1 }));
     expect(bytes).toEqual(json({ id: 1 }));
-    expect(jsonCodec.decode(subject, bytes)).toEqual({ id: 1 });
+    expect(createDecoder({}).decode(subject, bytes)).toEqual({ id: 1 });
   });
 });
 
@@ -85,7 +83,10 @@ describe('a custom serializer', () => {
 describe('a custom deserializer', () => {
   it('gets the bytes and the subject', () => {
     const seen: unknown[] = [];
-    createDecoder({ deserialize: (...received) => seen.push(...received) }).decode(subject, Buffer.from('x'));
+    createDecoder({ deserializer: { deserialize: (...received) => seen.push(...received) } }).decode(
+      subject,
+      Buffer.from('x'),
+    );
     expect(seen).toEqual([Buffer.from('x'), { channel: subject }]);
   });
 
@@ -96,8 +97,13 @@ describe('a custom deserializer', () => {
     ['null is data', null, null],
     ['a number is data', 7, 7],
   ])('%s, sync or async', async (_what, output, data) => {
-    expect(createDecoder({ deserialize: () => output }).decode(subject, Buffer.alloc(0))).toEqual(data);
-    const later = createDecoder({ deserialize: () => Promise.resolve(output) }).decode(subject, Buffer.alloc(0));
+    expect(createDecoder({ deserializer: { deserialize: () => output } }).decode(subject, Buffer.alloc(0))).toEqual(
+      data,
+    );
+    const later = createDecoder({ deserializer: { deserialize: () => Promise.resolve(output) } }).decode(
+      subject,
+      Buffer.alloc(0),
+    );
     expect(isPromise(later)).toBe(true);
     expect(await later).toEqual(data);
   });
@@ -106,7 +112,7 @@ describe('a custom deserializer', () => {
     "can be one of Nest's pass-through deserializers, which gives the handler the bytes",
     (deserializer) => {
       const bytes = Buffer.from([0, 255]);
-      expect(createDecoder(deserializer).decode(subject, bytes)).toBe(bytes);
+      expect(createDecoder({ deserializer }).decode(subject, bytes)).toBe(bytes);
     },
   );
 
@@ -114,10 +120,12 @@ describe('a custom deserializer', () => {
     const fail = () => {
       throw new RangeError('bad schema');
     };
-    expect(() => createDecoder({ deserialize: fail }).decode(subject, Buffer.alloc(1))).toThrow(RangeError);
-    await expect(createDecoder({ deserialize: async () => fail() }).decode(subject, Buffer.alloc(1))).rejects.toThrow(
+    expect(() => createDecoder({ deserializer: { deserialize: fail } }).decode(subject, Buffer.alloc(1))).toThrow(
       RangeError,
     );
+    await expect(
+      createDecoder({ deserializer: { deserialize: async () => fail() } }).decode(subject, Buffer.alloc(1)),
+    ).rejects.toThrow(RangeError);
   });
 });
 

@@ -5,8 +5,6 @@ import { SerializationFailedError } from '../../../../lib/core/errors/publish.js
 import { assertEmittable } from '../../../../lib/core/payload/json-limits.js';
 import { encodeJson, createEncoder } from '../../../../lib/core/payload/codec.js';
 
-const toText = (bytes: unknown): string => (bytes as Buffer).toString();
-
 const pending: [string, () => unknown, RegExp][] = [
   ['a promise', () => Promise.resolve(1), /it is a promise; await it first/],
   ['a promise that rejects', () => Promise.reject(new Error('later')), /it is a promise/],
@@ -38,15 +36,11 @@ describe('an async or lazy value', () => {
     expect(() => assertEmittable(make())).toThrow(reason);
   });
 
-  it.each(pending)(
-    'is serialized like JSON.stringify when nested, and reported with its property name: %s',
-    (_what, make, reason) => {
-      const losses: unknown[] = [];
-      const bytes = encodeJson({ list: [{ price: make() }] }, (...loss) => losses.push(loss), 'orders');
-      expect(JSON.parse(bytes.toString())).toEqual({ list: [{ price: {} }] });
-      expect(losses).toEqual([['orders', 'price', expect.stringMatching(reason)]]);
-    },
-  );
+  it.each(pending)('is rejected with its path when nested: %s', (_what, make, reason) => {
+    const encode = () => encodeJson({ list: [{ price: make() }] });
+    expect(encode).toThrow(reason);
+    expect(encode).toThrow('"list.0.price": ');
+  });
 
   it.each(resembling)('is not detected in %s', (_what, data) => {
     expect(() => assertEmittable(data)).not.toThrow();
@@ -73,7 +67,7 @@ describe('an async or lazy value', () => {
   });
 });
 
-describe('data that JSON would turn into {}', () => {
+describe('data that JSON would turn into {} or null', () => {
   it.each<[string, object, RegExp]>([
     ['a Map', new Map([[1, 2]]), /cannot represent a Map or a Set; emit an array or an object/],
     ['a Set', new Set([1]), /cannot represent a Map or a Set/],
@@ -83,31 +77,23 @@ describe('data that JSON would turn into {}', () => {
     expect(() => encodeJson(value)).not.toThrow(/in "/);
   });
 
-  it('is stored when nested, with one warning per subject and property', () => {
-    const warnings: string[] = [];
-    const encoder = createEncoder(undefined, (text) => warnings.push(text));
-    const event = { id: 1, tags: new Set(['a']), seats: new Map() };
-    for (const subject of ['orders', 'orders', 'tickets'])
-      expect(toText(encoder.encode(subject, event))).toBe('{"id":1,"tags":{},"seats":{}}');
-    expect(warnings).toHaveLength(4);
-    expect(warnings[0]).toBe(
-      '"tags" in events for "orders" is stored without its contents: JSON cannot represent a Map or a Set; emit an array ' +
-        'or an object made from it',
-    );
+  it.each<[string, unknown]>([
+    ['a Set', new Set()],
+    ['an Error', new Error('no seats')],
+    ['a RegExp', /^a/],
+    ['an ArrayBuffer', new ArrayBuffer(1)],
+    ['a Map from a toJSON', { toJSON: () => new Map() }],
+    ['NaN', NaN],
+    ['Infinity', -Infinity],
+    ['an invalid date', new Date('never')],
+  ])('is rejected with its path if it contains %s', (_what, value) => {
+    expect(() => encodeJson({ lines: [{ value }] })).toThrow(SerializationFailedError);
+    expect(() => encodeJson({ lines: [{ value }] })).toThrow('"lines.0.value": ');
   });
 
-  it('also triggers the warning when a serializer returns it', () => {
-    const warnings: string[] = [];
-    const encoder = createEncoder({ serialize: ({ data }) => data }, (text) => warnings.push(text));
-    expect(toText(encoder.encode('orders', { tags: new Set() }))).toBe('{"tags":{}}');
-    expect(warnings).toHaveLength(1);
-  });
-
-  it('uses bounded memory when property names are always new', () => {
-    const warnings: string[] = [];
-    const encoder = createEncoder(undefined, (text) => warnings.push(text));
-    for (let at = 0; at < 1_000; at += 1) void encoder.encode('orders', { [`tag${String(at)}`]: new Set() });
-    expect(warnings).toHaveLength(200);
+  it('is rejected when a serializer returns it', () => {
+    const encoder = createEncoder({ serialize: ({ data }) => data });
+    expect(() => encoder.encode('orders', { tags: new Set() })).toThrow('"tags": ');
   });
 
   it.each<[string, unknown, string]>([
@@ -117,12 +103,14 @@ describe('data that JSON would turn into {}', () => {
     ['a Map that has fields', Object.assign(new Map(), { size2: 0 }), '{"size2":0}'],
     ['an Error with its own fields', Object.assign(new Error('x'), { code: 7, at: {} }), '{"code":7,"at":{}}'],
     ['an Error with toJSON', Object.assign(new Error('x'), { toJSON: () => ({}) }), '{}'],
+    ['an empty typed array', { bytes: new Uint8Array() }, '{"bytes":{}}'],
+    ['an object whose constructor is null', { constructor: null }, '{"constructor":null}'],
     ['a string that contains {}', '{}', '"{}"'],
   ])('is encoded if it is %s', (_what, value, json) => {
     expect(encodeJson(value).toString()).toBe(json);
   });
 
-  it('is searched for only if the JSON contains {}, so other data is traversed once', () => {
+  it('is searched for only if the JSON contains {} or null, so other data is traversed once', () => {
     let reads = 0;
     const counting = {
       get price() {

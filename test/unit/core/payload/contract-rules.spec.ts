@@ -289,7 +289,7 @@ describe('a contract', () => {
     expect(await getIssues(defineEvents({ x: schema }).check('x', {}))).toEqual(['id']);
   });
 
-  it("sends the caller's data unchanged, and adds the version only from version 2", async () => {
+  it("gives a serializer the caller's data unchanged, and adds the version only from version 2", async () => {
     const contract = defineEvents({ x: z.object({ at: z.string().transform((text) => new Date(text)) }) });
     const given = { at: '2026-01-01', more: 1 };
     expect(await contract.toWire('x', given)).toBe(given);

@@ -23,7 +23,9 @@ class Order {
 }
 
 const createCard = () => ({ holder: 'Ada', kind: 'card', digits: '42' });
-const check = (type, payload) => defineEvents({ paid: type }).check('paid', payload);
+/** Only for a custom serializer does the check run on the caller's own object. */
+const check = (type, payload) =>
+  defineEvents({ paid: type }).check('paid', payload, { serializer: { serialize: String } });
 
 class Entity {
   constructor(fields: object) {
@@ -34,7 +36,7 @@ class Entity {
   }
 }
 
-describe("a contract's check", () => {
+describe("a contract's check for a serializer", () => {
   const shared = createCard();
 
   it.each([
@@ -83,6 +85,15 @@ describe("a contract's check", () => {
     plainToClass(Checkout, payload);
     expect(payload.method).not.toHaveProperty('kind');
   });
+});
+
+it.each([
+  ['an object', Checkout, { method: createCard() }],
+  ['the items of an array', Checkout, { method: [createCard(), createCard()] }],
+  ['a renamed property', Renamed, { paid_with: createCard() }],
+  ['nested objects', Order, { checkouts: [{ method: createCard() }] }],
+])('the discriminator of %s is not refused as undeclared', async (_, type, payload) => {
+  await expect(defineEvents({ paid: type }).check('paid', payload as never)).resolves.toBeUndefined();
 });
 
 it('an upcast that returns the same subtype each time keeps its class', async () => {

@@ -81,7 +81,6 @@ const values = {
   false: false,
   'a Date': new Date(0),
   'a Buffer': Buffer.from('hi'),
-  'a nested Map': { seats: new Map([[1, 2]]) },
   'an object like a packet': { id: 1, pattern: 'a', data: 2, err: 'none', response: 3, isDisposed: false },
 };
 
@@ -104,11 +103,16 @@ const cases: Record<string, Case> = {
   'an empty observable': { respond: () => EMPTY },
   'a promise of an observable': { respond: () => Promise.resolve(from([1, 2])) },
   'a Map as the result': { respond: () => new Map([[1, 2]]), ...failsWith('Map', internalError) },
+  'a nested Map as the result': { respond: () => ({ seats: new Map([[1, 2]]) }), ...failsWith('Map', internalError) },
   'an Error as the result': { respond: () => new Error('no'), ...failsWith('Map', internalError) },
   'an RpcException as the result': { respond: () => new RpcException('sold out') },
   'an HttpException as the result': { respond: () => new NotFoundException() },
   'a Map as the payload': {
     data: () => new Map(),
+    ...failsWith('STAN_SERIALIZATION_FAILED', 'STAN_SERIALIZATION_FAILED', 'client'),
+  },
+  'a nested Map as the payload': {
+    data: () => ({ seats: new Map([[1, 2]]) }),
     ...failsWith('STAN_SERIALIZATION_FAILED', 'STAN_SERIALIZATION_FAILED', 'client'),
   },
   'null as the payload': {
