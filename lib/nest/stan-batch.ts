@@ -52,6 +52,7 @@ export class StanBatch<Item, Tx = unknown> {
   /**
    * Resolves once the write that contains the item has finished and, with `inbox`, is committed. A failed write is split
    * in halves and repeated, so this rejects with the error of a write of this item alone, or if the event store is down.
+   * With `ackMode: 'afterHandler'`, a run also waits for the calls that are pending when its handler returns.
    * @param context - the handler's `@Ctx()`
    * @throws InvalidOptionError (STAN_INVALID_OPTION): rejects with it if the handler has `inbox` or `version` itself, if
    * `inbox` is set and the server has no `store`, if one run of the handler adds the same inbox id twice, or if the item is
@@ -68,12 +69,13 @@ export class StanBatch<Item, Tx = unknown> {
       const maxSize = run?.getMaxSize(this.writes) ?? Infinity;
       const fail = (error: unknown): void => {
         // The handler may have ended without awaiting this.
-        if (error instanceof BatchRerunError) ignoreRejection(added);
+        if (error instanceof BatchRerunError || run?.awaitsAdds === true) ignoreRejection(added);
         // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what the write threw, unchanged
         reject(error);
       };
       const entry = { item, run, record, maxSize, resolve, reject: fail };
       if (run !== undefined) run.delivery.waitsFor = 'the write of its batch';
+      run?.addStarted();
       (maxSize === Infinity ? this.queue : this.retries).push(entry);
       this.schedule();
     });
@@ -167,6 +169,7 @@ export class StanBatch<Item, Tx = unknown> {
     if (failure === undefined) entry.saved?.keepResults();
     if (failure === undefined) resolve();
     else reject(failure.error);
+    run?.addEnded(failure);
   }
 
   private async tryWrite(

@@ -12,9 +12,8 @@ import { mergeHeaders } from '../core/payload/codec.js';
 import { nsPerMs } from '../core/util/clock.js';
 import { retainShape } from '../core/util/kept-shapes.js';
 import { takesTransactionKey } from './metadata/handler-metadata.js';
-
-/** A symbol cannot clash with a member of a subclass. */
-const ackListener = Symbol('ackListener');
+import { pendingErrorKey } from './patches/pending-error.js';
+import type { PendingError } from './patches/pending-error.js';
 
 /**
  * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.
@@ -34,39 +33,25 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   private mergedHeaders: ReadonlyMap<string, string> | undefined = undefined;
   private readonly batchScope: BatchScope | undefined;
   /** @internal */
-  private readonly [ackListener]: ((delivery: HandlerDelivery) => void) | undefined;
+  [pendingErrorKey]: PendingError | undefined = undefined;
   /** Set once this run has added to a batch, or if it is a rerun. @internal */
   batchRun: BatchRun | undefined = undefined;
   /** Whether the transport is waiting for the handler's promise. @internal */
   isAwaited = false;
   /** Set once Nest has passed an error of this run to the exception filters. @internal */
-  filtered:
-    | {
-        readonly error: unknown;
-        hasFilterFailed: boolean;
-        hasNoResult?: boolean;
-        hasObservable?: boolean;
-        readonly isCatchAll?: boolean;
-      }
-    | undefined = undefined;
+  filtered: { readonly error: unknown; hasFilterFailed: boolean; readonly isCatchAll: boolean } | undefined = undefined;
 
   /** @internal */
-  constructor(
-    delivery: HandlerDelivery,
-    transaction?: unknown,
-    batchScope?: BatchScope,
-    onAck?: (delivery: HandlerDelivery) => void,
-  ) {
+  constructor(delivery: HandlerDelivery, transaction?: unknown, batchScope?: BatchScope) {
     super(transaction === undefined ? [delivery] : [delivery, transaction]);
     this.batchScope = batchScope;
-    this[ackListener] = onAck;
   }
 
   /**
    * Aborts when this run should stop: it has exceeded `timeoutMs`, `drainTimeoutMs` has passed in a shutdown, an
    * interceptor has failed it, or an operator has dead-lettered the event. Pass it to `fetch()` and other calls, and call
-   * `throwIfAborted()` in loops. Once a handler has read it, returning after the abort is like throwing the reason, except
-   * in a shutdown without `timeoutMs`.
+   * `throwIfAborted()` in loops. Once a handler has read it, returning after the abort is like throwing the reason, unless
+   * the handler has acked.
    */
   get signal(): AbortSignal {
     const [delivery] = this.args;
@@ -174,13 +159,14 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   }
 
   /**
-   * Acknowledges the event. For the ack mode `'manual'`; in the other modes the transport does it. Never throws, and a
-   * second call has no effect. If the session has closed or was lost, the ack is not sent: a warning is logged, and the
-   * server redelivers the event. If no `ackMode` is set, the handler's first call logs a warning.
+   * Acknowledges the event, for the ack mode `'manual'`. Never throws, and a second call has no effect. If the session has
+   * closed or was lost, the ack is not sent: a warning is logged, and the server redelivers the event.
+   *
+   * Unless the run was aborted, it needs an explicit `ackMode`: without one, the handler takes no more events. With `inbox` or
+   * `version` it does nothing, since the ack follows the commit.
    */
   ack(): void {
-    this.args[0].ack();
-    this[ackListener]?.(this.args[0]);
+    this.args[0].handlerAcked();
   }
 
   /** Whether the event has been acked, by the handler or by the transport. */

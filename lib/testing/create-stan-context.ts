@@ -33,12 +33,13 @@ export function createStanContext(options: StanContextOptions = {}): StanContext
     headers: toHeaders(subject, given),
     source: delivered,
     signal,
-    ack: () => {
+    handlerAcked: () => {
       isAcked = true;
     },
     isSettled: () => isAcked,
     isLastAttempt: () => false,
     // Only the transport calls these.
+    ack: () => undefined,
     handlerCalled: () => undefined,
     handlerReturned: () => undefined,
     handlerThrew: (error) => error,

@@ -16,7 +16,11 @@ export class FactLog {
   /** The sum of the calls to `advance()`, including the current one. */
   clockMs = 0;
 
-  constructor(private readonly clock: { readonly advancedMs: number }) {}
+  /** @param listSetupProblems - mistakes in the apps, which a test would otherwise miss, since their log is off */
+  constructor(
+    private readonly clock: { readonly advancedMs: number },
+    private readonly listSetupProblems: () => readonly string[] = () => [],
+  ) {}
 
   add(fact: Omit<HarnessFact, keyof FactTimes>): void {
     const complete = { ...fact, ...this.now() };
@@ -36,7 +40,8 @@ export class FactLog {
   }
 
   get timeline(): string {
-    return renderTimeline(this.entries);
+    const problems = this.listSetupProblems().map((text) => ({ ...this.now(), text }));
+    return renderTimeline([...this.entries, ...problems]);
   }
 
   /** Resolves with the fact that satisfies the expectation, whether it is already in the log or is added later. */

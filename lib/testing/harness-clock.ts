@@ -39,7 +39,7 @@ export class HarnessClock {
   /** Call it before the server listens. */
   addServer(server: ServerStan): void {
     this.servers.push(server);
-    if (this.appClock !== undefined) server.serverLifecycle.clock = this.appClock;
+    if (this.appClock !== undefined) server.serverLifecycle.useClock(this.appClock);
   }
 
   addOutbox(outbox: StanOutbox): void {

@@ -1,6 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 import type { HandlerDelivery } from '../core/delivery/run.js';
-import { untilComplete } from '../nest/handlers/until-complete.js';
+import { untilHandled } from '../nest/handlers/until-handled.js';
 import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';
 import type { ServerStan } from '../nest/server-stan.js';
@@ -47,10 +47,9 @@ class HandlerRuns {
       this.thrown.delete(key);
       // A transaction is repeated after a conflict.
       this.undecided.delete(delivery);
-      let returnedException: unknown;
       try {
-        // Streams and generators are consumed here, so the server receives only a result that it warns about.
-        await untilComplete(await callback(data, context), (exception) => (returnedException = exception));
+        // The server then has nothing left to wait for.
+        await untilHandled(context, await callback(data, context));
       } catch (error) {
         if (delivery.abortedBy === undefined) {
           this.thrown.add(key);
@@ -60,7 +59,7 @@ class HandlerRuns {
       }
       if (transaction === undefined && delivery.abortedBy === undefined) this.watcher.handled(data, context);
       else this.undecided.set(delivery, { key, data, context });
-      return returnedException;
+      return undefined;
     };
     // Nest stores a handler's metadata on the function itself.
     return Object.assign(run, callback) as MessageHandler;

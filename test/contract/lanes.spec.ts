@@ -58,7 +58,14 @@ contract('lanes', (t) => {
     const subject = fresh('ticket');
     const order = new Order();
     const attempts = new Map<string, number>();
-    const options = { lane, concurrency: 32, maxInFlight: 300, ackWaitMs: 1_000, retry: { attempts: 2, delayMs: 5 } };
+    const options = {
+      lane,
+      singleActive: false,
+      concurrency: 32,
+      maxInFlight: 300,
+      ackWaitMs: 1_000,
+      retry: { attempts: 2, delayMs: 5 },
+    };
     const listener = listenerFor(subject, { ...durableQueue(subject), ...options }, async (event: Versioned) => {
       const name = `${event.id}.${event.version}`;
       const attempt = (attempts.get(name) ?? 0) + 1;
@@ -85,7 +92,7 @@ contract('lanes', (t) => {
     const subject = fresh('ticket');
     const order = new Order();
     let isFixed = false;
-    const options = { lane, ackWaitMs: 1_000 };
+    const options = { lane, singleActive: false, ackWaitMs: 1_000 };
     const listener = listenerFor(subject, { ...durableQueue(subject), ...options }, (event: Versioned) => {
       order.start(event);
       order.fail(event);
@@ -109,7 +116,7 @@ contract('lanes', (t) => {
   it('continue after a dead-lettered event, and after an event without a usable key', async () => {
     const subject = fresh('ticket');
     const handled: string[] = [];
-    const options = { lane, maxDeliveries: 1, deadLetter: { subject: fresh('dead') } };
+    const options = { lane, singleActive: false, maxDeliveries: 1, deadLetter: { subject: fresh('dead') } };
     const listener = listenerFor(subject, { ...durableQueue(subject), ...options }, ({ id, version }: Versioned) => {
       if (version === 0) throw new Error('planned failure');
       handled.push(`${id}.${version}`);

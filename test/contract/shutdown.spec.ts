@@ -255,7 +255,7 @@ contract('shutdown', (t) => {
     ) {
       const subject = fresh('orders');
       // Long, so that no event reaches the other instance because its ack wait has expired.
-      const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, ...extra };
+      const options = { ...durableQueue(fresh('orders')), ackWaitMs: 600_000, ackMode: 'afterHandler', ...extra };
       const [started, hooksMayEnd] = [latch(), latch()];
       const hooks = { onModuleDestroy, beforeApplicationShutdown: () => hooksMayEnd.promise };
       const stopping = await t.app({

@@ -22,6 +22,9 @@ export class BatchRun {
   private repeats: number;
   private needsRerun = false;
   private hasFailed = false;
+  private pendingAdds = 0;
+  /** Set while the handler has returned, and its run waits for `pendingAdds`. */
+  private wait: AddWait | undefined;
 
   /** @param context - with the ack mode `'manual'`, the handler may end before its `add()` */
   constructor(
@@ -32,6 +35,35 @@ export class BatchRun {
   ) {
     this.maxSizes = new Map(previous?.maxSizes);
     this.repeats = previous?.repeats ?? 0;
+  }
+
+  /** Whether the run itself reports the failure of an `add()`, since the handler has not awaited it. */
+  get awaitsAdds(): boolean {
+    return this.wait !== undefined;
+  }
+
+  addStarted(): void {
+    this.pendingAdds += 1;
+  }
+
+  addEnded(failure: { readonly error: unknown } | undefined): void {
+    this.pendingAdds -= 1;
+    const { wait } = this;
+    if (wait === undefined) return;
+    wait.failure ??= failure;
+    if (this.pendingAdds > 0) return;
+    this.wait = undefined;
+    if (wait.failure === undefined) wait.resolve();
+    else wait.reject(wait.failure.error);
+  }
+
+  /**
+   * Waits for the `add()` calls that are pending when the handler returns, and rejects with the first error. Returns undefined
+   * if there are none, or if the return does not ack the event.
+   */
+  whenAdded(): Promise<void> | undefined {
+    if (this.pendingAdds === 0 || this.scope.options.ackMode !== 'afterHandler') return undefined;
+    return new Promise((resolve, reject) => (this.wait = { resolve, reject, failure: undefined }));
   }
 
   /** Returns the rerun if one is needed. Its outcome replaces that of this run. */
@@ -76,6 +108,12 @@ export class BatchRun {
     const { subject, sequence } = this.delivery.message;
     return new BatchRerunError(subject, sequence);
   }
+}
+
+interface AddWait {
+  readonly resolve: () => void;
+  readonly reject: (error: unknown) => void;
+  failure: { readonly error: unknown } | undefined;
 }
 
 /** As often as a transaction is repeated after a conflict. */

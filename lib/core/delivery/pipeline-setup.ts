@@ -70,6 +70,8 @@ export interface DeliveryPipelineSetup {
   readonly onLaneTimeout?: (message: Pick<DriverMessage, 'subject' | 'sequence'>) => void;
   /** Called if a handler returns after an abort, and that counts as a success. Never throws. */
   readonly onLateReturn?: (run: Run) => void;
+  /** Set if the handler has no explicit `ackMode`. Called at its first `context.ack()`. Never throws. */
+  readonly onUnexpectedAck?: () => void;
   /** Called if an interceptor fails a run whose method is still running, which aborts its signal. Never throws. */
   readonly onEndedByInterceptor?: (run: Run) => void;
   /** Called when a failed run has started or prolonged a throttle. Never throws. */

@@ -31,6 +31,8 @@ export class Runner implements RunHost {
   /** Each run gets its own child of this async context, so `enterWith()` cannot leak between events. */
   private readonly context = new AsyncResource('StanSubscription', manualDestroy);
   private readonly repeated: RepeatedDeliveries;
+  /** Set once a handler without an explicit `ackMode` has acked. Its runs that return without an ack may have failed. */
+  private hasUnexpectedAck = false;
 
   constructor(
     private readonly setup: DeliveryPipelineSetup,
@@ -110,7 +112,7 @@ export class Runner implements RunHost {
     if (outcome !== 'left') {
       // Record the success first, since the ack clears the event's failures.
       if (outcome !== 'skipped') this.failureHandler.succeeded(event);
-      if (this.options.ackMode === 'afterHandler') event.ack();
+      if (this.options.ackMode === 'afterHandler' && !this.hasUnexpectedAck) event.ack();
       else if (!event.isSettled() && event.source.kind === 'delivered') event.returnedWithoutAck(this.clock.nowMs());
     }
     if (outcome !== 'skipped' && this.setup.hasListeners()) this.emitHandled(run);
@@ -199,6 +201,12 @@ export class Runner implements RunHost {
 
   reportEndedByInterceptor(run: Run): void {
     this.setup.onEndedByInterceptor?.(run);
+  }
+
+  reportHandlerAck(): void {
+    if (this.setup.onUnexpectedAck === undefined || this.hasUnexpectedAck) return;
+    this.hasUnexpectedAck = true;
+    this.setup.onUnexpectedAck();
   }
 
   releaseLimits({ event }: Run): void {

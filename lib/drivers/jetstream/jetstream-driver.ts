@@ -14,6 +14,7 @@ import type {
   PublishSchedule,
   StreamLimits,
   StreamRouter,
+  Predecessor,
   SubscriptionIdentity,
 } from '../../core/driver/driver.js';
 import type { WaitingStream } from '../../core/driver/waiting-stream.js';
@@ -59,6 +60,7 @@ import { SubjectMappings } from './publishing/subject-mappings.js';
 import { AttachedSubscriptions } from './reading/attached-subscriptions.js';
 import type { ConsumerAdvisory } from './reading/consumer-binding.js';
 import { findDurableProblem } from './reading/durable-problem.js';
+import { PredecessorSearch } from './reading/predecessor-search.js';
 import { GroupPresence } from './reading/group-presence.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import { StreamIndex } from './reading/stream-index.js';
@@ -274,6 +276,17 @@ export class JetStreamDriver implements Driver {
     const identity = { clientId: this.options.clientId, subject, queueGroup: undefined, durableName };
     const host = { api, streams, consumersByStream, formerSubjects, reconnector, clock: reconnector.clock };
     return this.requestWithRetry(subject, () => findDurableProblem(identity, others, this.jetstream, host));
+  }
+
+  async findPredecessors(durables: readonly SubscriptionIdentity[]): Promise<(Predecessor | undefined)[]> {
+    const { consumers, consumerName } = this.jetstream;
+    // The operator has chosen where each consumer starts.
+    if (consumers === 'require') return [];
+    const search = new PredecessorSearch(this.api, consumerName);
+    const { clientId } = this.options;
+    return Promise.all(
+      durables.map((durable) => this.requestWithRetry(durable.subject, () => search.find({ ...durable, clientId }))),
+    );
   }
 
   assertKept(subject: string): Promise<void> {

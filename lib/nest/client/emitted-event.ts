@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
-import { AsyncSubject, Subscriber } from 'rxjs';
-import type { Observer, Subscription } from 'rxjs';
+import { AsyncSubject, lastValueFrom, of, Subscriber } from 'rxjs';
+import type { Observable, Observer, Subscription } from 'rxjs';
 
 import type { PublishReceipt } from '../../core/options/publish.js';
 import type { EmitOutcome } from '../../core/publishing/publisher.js';
@@ -29,6 +29,19 @@ export class EmittedEvent extends AsyncSubject<PublishReceipt> {
     // Without an error there is a receipt.
     if (receipt !== undefined) this.next(receipt);
     this.complete();
+  }
+
+  /**
+   * Makes `await` wait for the store. The result is an observable, as the type of `emit()` says, so that a caller can still
+   * subscribe to what an async function has returned. It has no `then()`, or it would be awaited again.
+   */
+  then<Fulfilled, Rejected>(
+    onFulfilled?: ((stored: Observable<PublishReceipt>) => Fulfilled | PromiseLike<Fulfilled>) | null,
+    onRejected?: ((error: unknown) => Rejected | PromiseLike<Rejected>) | null,
+  ): Promise<Fulfilled | Rejected> {
+    return lastValueFrom(this)
+      .then((receipt) => of(receipt))
+      .then(onFulfilled, onRejected);
   }
 
   override subscribe(

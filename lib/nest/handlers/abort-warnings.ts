@@ -2,19 +2,18 @@ import type { AbortCause, Run } from '../../core/delivery/run.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { SubscribableHandler } from './subscribable-handler.js';
 
-/** Warns, once per cause, that a handler has returned after its signal aborted, and that this counts as a success. */
+/** Warns, once per cause, that a handler has ignored an abort and returned, which counts as a success. */
 export function createLateReturnWarning(
-  { name, options }: SubscribableHandler,
+  { name }: SubscribableHandler,
   warn: (text: string) => void,
 ): (run: Run) => void {
   const warnings = new WarningFilter();
-  return ({ message: { subject, sequence }, abortedBy = 'shutdown', isSignalRead }) => {
-    // A handler that acks by itself, or was acked on arrival, loses nothing by returning early.
-    if ((isSignalRead && options.ackMode !== 'afterHandler') || !warnings.allows(abortedBy)) return;
-    const advice = isSignalRead
-      ? 'if it has stopped early, the rest of its work is lost: call signal.throwIfAborted(), or set timeoutMs'
-      : 'it could not be stopped, since it does not use context.signal';
-    warn(`${name}: event ${sequence} of "${subject}" counts as handled, although ${causes[abortedBy]}; ${advice}`);
+  return ({ message: { subject, sequence }, abortedBy = 'shutdown' }) => {
+    if (!warnings.allows(abortedBy)) return;
+    warn(
+      `${name}: event ${sequence} of "${subject}" counts as handled, although ${causes[abortedBy]}; it could not be ` +
+        'stopped, since it does not use context.signal',
+    );
   };
 }
 

@@ -13,8 +13,7 @@ import type { FilterWarnings } from './filter-warnings.js';
 import { runBetweenHooks } from './processing-hooks.js';
 import type { ProcessingHooks } from './processing-hooks.js';
 import type { SubscribableHandler } from './subscribable-handler.js';
-import { untilComplete } from './until-complete.js';
-import type { OnException } from './until-complete.js';
+import { untilHandled } from './until-handled.js';
 
 /** Runs the handlers of a server, between Nest's processing hooks if the app has set any. */
 export class HandlerRunner {
@@ -31,8 +30,8 @@ export class HandlerRunner {
     data: unknown,
     delivery: HandlerDelivery,
   ): Promise<void> | undefined {
-    const { handler, observer, batchScope, onAck } = observed;
-    const context = new StanContext(delivery, undefined, batchScope, onAck);
+    const { handler, observer, batchScope } = observed;
+    const context = new StanContext(delivery, undefined, batchScope);
     // Fast path: neither telemetry nor a diagnostics channel observes the run.
     if (!observer.isOn()) return this.runToEnd(observed, data, context, delivery);
     const run = (): Promise<void> => this.runToEnd(observed, data, context, delivery) ?? Promise.resolve();
@@ -46,9 +45,9 @@ export class HandlerRunner {
     delivery: HandlerDelivery,
     transaction: unknown,
   ): Promise<void> | undefined {
-    const { handler, observer, batchScope, onAck } = observed;
+    const { handler, observer, batchScope } = observed;
     const { sequence } = delivery.message;
-    const context = new StanContext(delivery, transaction, batchScope, onAck);
+    const context = new StanContext(delivery, transaction, batchScope);
     if (!observer.isOn()) return this.runToEnd(observed, data, context, delivery);
     let running: Promise<void> | undefined;
     const run = async (): Promise<void> => {
@@ -73,7 +72,7 @@ export class HandlerRunner {
   async rerun(observed: ObservedHandler, decoding: unknown, previous: BatchRun): Promise<void> {
     const decoded = await decoding;
     const { scope, delivery } = previous;
-    const context = new StanContext(delivery, undefined, scope, observed.onAck);
+    const context = new StanContext(delivery, undefined, scope);
     context.batchRun = new BatchRun(scope, delivery, context, previous);
     await this.runToEnd(observed, decoded instanceof DecodedEvent ? decoded.data : decoded, context, delivery);
   }
@@ -101,7 +100,6 @@ export class HandlerRunner {
         const rerun = context.batchRun?.ended(false);
         if (rerun !== undefined) return rerun;
         delivery.handlerReturned();
-        observed.filterWarnings.onSuccess(context);
         return undefined;
       },
       (error: unknown) => {
@@ -158,14 +156,11 @@ export interface ObservedHandler {
   readonly observer: HandleObserver;
   readonly batchScope: BatchScope;
   readonly filterWarnings: FilterWarnings;
-  /** Called by `context.ack()`, also after the run has ended. Never throws. */
-  readonly onAck: (delivery: HandlerDelivery) => void;
-  readonly onReturnedException: OnException;
 }
 
 /** Not an async function: a synchronous method without guards, pipes, interceptors or filters needs no promise. */
 function callHandler(
-  { handler: { callback, options }, onReturnedException }: ObservedHandler,
+  { handler: { callback, options } }: ObservedHandler,
   data: unknown,
   context: StanContext,
 ): Promise<void> | undefined {
@@ -173,15 +168,15 @@ function callHandler(
     const direct = getDirectCall(callback);
     if (direct !== undefined) {
       const result = direct(data, context);
-      if (!isThenable(result)) return untilComplete(result, onReturnedException);
-      return Promise.resolve(result).then((value) => untilComplete(value, onReturnedException));
+      if (!isThenable(result)) return untilHandled(context, result);
+      return Promise.resolve(result).then((value) => untilHandled(context, value));
     }
     const returned: unknown = callback(data, context);
     // With `timeoutMs`, a method that outlives its interceptor is aborted and awaited like any other.
     const limitMs = options.timeoutMs === undefined ? options.ackWaitMs : undefined;
     // `then()` of a Promise subclass may return anything; `Promise.resolve()` normalizes that.
     return Promise.resolve(returned).then(
-      (result) => untilMethodEnds(context, limitMs, untilComplete(result, onReturnedException)),
+      (result) => untilMethodEnds(context, limitMs, untilHandled(context, result)),
       (error: unknown) => failOnceMethodEnds(context, limitMs, error),
     );
   } catch (error) {

@@ -11,6 +11,7 @@ import { assertDurableChosen, assertLaneOrderChosen } from '../../core/options/r
 import { createOptionLocation } from '../../core/options/resolve-server.js';
 import {
   assertSubscribable,
+  isDurableQueue,
   readSubscriptionOptions,
   resolveSubscriptionOptions,
 } from '../../core/options/resolve-subscription.js';
@@ -39,7 +40,9 @@ export interface SubscribableHandler {
   readonly hasStableService: boolean;
   /** Whether replayed dead letters wait for it while it is stopped. */
   readonly hasDurableReplays: boolean;
-  /** False if `startAt` is a default. */
+  /** Whether it has chosen to run in every instance, without a durable. */
+  readonly isBroadcast: boolean;
+  /** False if `startAt` is a default, of the service or of `durableQueue()`. */
   readonly hasOwnStartAt: boolean;
   /** False if `ackMode` is the default. */
   readonly hasOwnAckMode: boolean;
@@ -103,7 +106,8 @@ export function toSubscribable(
   const hasStableService = given !== undefined || !clientIdIsGenerated;
   // A broadcast handler would leave a durable behind for each pod name.
   const isBroadcastInPod = given === undefined && options.startAt === 'new' && clientIdSource === 'pod';
-  const hasOwnStartAt = (handler.options.startAt ?? server.subscription.startAt) !== undefined;
+  const startSource = handler.options.startAt === undefined ? server.subscription : handler.options;
+  const hasOwnStartAt = startSource.startAt !== undefined && !isDurableQueue(startSource);
   const formerNames = [declaredName ?? positionalName];
   return {
     name,
@@ -111,6 +115,7 @@ export function toSubscribable(
     service,
     hasStableService,
     hasDurableReplays: hasStableService && !isBroadcastInPod,
+    isBroadcast: chosen.queueGroup === false && options.durableName === undefined,
     hasOwnStartAt,
     hasOwnAckMode: (handler.options.ackMode ?? server.subscription.ackMode) !== undefined,
     hasOwnMaxInFlight: (handler.options.maxInFlight ?? server.subscription.maxInFlight ?? options.perKey) !== undefined,

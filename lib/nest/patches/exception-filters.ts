@@ -1,6 +1,6 @@
 import type { ArgumentsHost, Type } from '@nestjs/common';
 import type { BaseRpcExceptionFilter } from '@nestjs/microservices';
-import { isObservable, throwError } from 'rxjs';
+import { filter, isObservable, throwError, throwIfEmpty } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { HandlerDelivery } from '../../core/delivery/run.js';
@@ -9,6 +9,7 @@ import { isPromise } from '../../core/payload/codec.js';
 import { isStanContext } from '../stan-context.js';
 import { createUnsupportedNestError } from './nest-versions.js';
 import { patchMethod } from './patch-method.js';
+import { setPendingError } from './pending-error.js';
 import {
   internalErrorMessage,
   isPublicException,
@@ -56,8 +57,9 @@ export function patchBaseExceptionFilter(prototype: object): void {
 const unknownErrorMethod: keyof BaseRpcExceptionFilter = 'handleUnknownError';
 
 /**
- * Fails the event if one of the app's exception filters throws, rejects or returns an error, as filters for GraphQL do.
- * Each case becomes an observable that errors, which is the one result that every version of Nest passes on unchanged.
+ * Fails the event unless one of the app's exception filters returns an observable, which `PendingError` then judges. Fails a
+ * request if the filter gives no reply. Each failure becomes an observable that errors, which is the one result that every
+ * version of Nest passes on unchanged.
  * @param context - the ExceptionFiltersContext of a microservice that runs on this transport
  */
 export function patchExceptionFilters(context: object | undefined): boolean {
@@ -79,21 +81,16 @@ function passFailures(handle: Handle): Handle {
   return function (exception, host, ...rest) {
     // The filter may convert the error to a string, which does not say whether a retry can succeed.
     const context = (host as Partial<ArgumentsHost>).getArgByIndex?.<unknown>(1);
-    const filtered = {
-      error: exception,
-      hasFilterFailed: false,
-      hasNoResult: false,
-      hasObservable: false,
-      isCatchAll: reachesCatchAll(this, exception),
-    };
+    const filtered = { error: exception, hasFilterFailed: false, isCatchAll: reachesCatchAll(this, exception) };
     if (isStanContext(context)) {
       (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);
+      setPendingError(context, exception);
       context.filtered ??= filtered;
     } else if (isRequestContext(context)) recordException(context, exception);
     const check = (result: unknown): unknown => {
-      filtered.hasNoResult = result === undefined || result === null;
-      filtered.hasObservable = isObservable(result);
-      return isError(result) || (result === exception && result !== undefined) ? failWith(result) : result;
+      if (isError(result) || (result === exception && result !== undefined)) return failWith(result);
+      if (isRequestContext(context)) return requireReply(result);
+      return isStanContext(context) && !isObservable(result) ? failWith(exception) : result;
     };
     const onThrow = (thrown: unknown): unknown => {
       filtered.hasFilterFailed = thrown !== exception;
@@ -106,6 +103,17 @@ function passFailures(handle: Handle): Handle {
       return onThrow(thrown);
     }
   };
+}
+
+/** Without a reply the request fails. The filter may exist to hide the exception, so only the log shows it. */
+function requireReply(result: unknown): unknown {
+  const getError = (): unknown => toErrorReply(internalErrorMessage);
+  if (isObservable(result))
+    return result.pipe(
+      filter((reply) => reply !== undefined),
+      throwIfEmpty(getError),
+    );
+  return result === undefined ? failWith(getError()) : result;
 }
 
 /** Whether the first filter that matches the exception, which Nest calls, has no types in its `@Catch()`. */

@@ -1,15 +1,21 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { isObservable, tap } from 'rxjs';
 
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { hasBrand } from '../../core/errors/base.js';
 import { UnfinishedHandlerError, withRunningHandler } from '../../core/errors/delivery.js';
+import { isError } from '../../core/errors/describe.js';
 import { methodWrappers } from '../../core/store/method-wrappers.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import { IdleSignal } from '../../core/util/synchronization.js';
 import { patchMethod } from './patch-method.js';
+import { setPendingError, takePendingError } from './pending-error.js';
+import type { ErrorContext } from './pending-error.js';
+import { patchSerializerInterceptor } from './serializer-interceptor.js';
+import { isWritable, untilSettled } from './until-complete.js';
 
 /**
- * Tracks when a handler's method ends, which can be after an interceptor has completed the call. The patch is
+ * Tracks when and how a handler's method ends, which can be after an interceptor has completed the call. The patch is
  * permanent, since Nest builds the call of a request-scoped controller for each event.
  * @param creator - the RpcContextCreator of a microservice that runs on this transport
  */
@@ -20,18 +26,29 @@ export function patchInterceptors(creator: InterceptingCreator | undefined): boo
     (intercept) =>
       function (interceptors, args, instance, callback, next, ...rest) {
         const [, context] = args;
+        if (!isRunContext(context)) return intercept.call(this, interceptors, args, instance, callback, next, ...rest);
         const canEndEarly =
           isNonEmpty(interceptors) || isNonEmpty(creator?.applicationConfig?.getGlobalPreRequestHooks?.());
-        const wrap = isRunContext(context) ? methodWrappers.get(context.getArgByIndex(1) as object) : undefined;
-        const method = wrap === undefined ? next : () => wrap(next);
+        const wrap = methodWrappers.get(context.getArgByIndex(1) as object);
+        const settled = () => next().then(settleResult);
+        const method = wrap === undefined ? settled : () => wrap(settled);
         let tracked = method;
-        if (canEndEarly && isRunContext(context)) {
+        if (canEndEarly) {
           trackPromises();
+          for (const interceptor of interceptors) patchSerializerInterceptor(interceptor);
           tracked = () => (context[callsKey] ??= new MethodCalls()).run(method, context);
         }
         return intercept.call(this, interceptors, args, instance, callback, tracked, ...rest);
       },
   );
+}
+
+/**
+ * Waits for the work that the method has started, before an interceptor can wrap its result. Interceptors and filters then see
+ * a returned error like a thrown one. A writable is not passed on, since a second wait would miss its `unpipe`.
+ */
+function settleResult(result: unknown): unknown {
+  return untilSettled(result)?.then(() => (isWritable(result) ? undefined : result)) ?? result;
 }
 
 let promiseTracker: AsyncLocalStorage<true> | undefined;
@@ -56,11 +73,19 @@ export function untilMethodEnds(
   limitMs: number | undefined,
   outcome: Promise<void> | undefined,
 ): Promise<void> | undefined {
-  if (outcome === undefined) return waitForMethod(context, limitMs);
+  if (outcome === undefined) return succeedOnceMethodEnds(context, limitMs);
   return outcome.then(
-    () => waitForMethod(context, limitMs),
+    () => succeedOnceMethodEnds(context, limitMs),
     (error: unknown) => failOnceMethodEnds(context, limitMs, error),
   );
+}
+
+/** No interceptor sees the error of a method that has outlived the call, so that error fails the run. */
+function succeedOnceMethodEnds(context: RunContext, limitMs: number | undefined): Promise<void> | undefined {
+  return waitForMethod(context, limitMs)?.then(() => {
+    const pending = takePendingError(context);
+    if (pending !== undefined) throw pending.error;
+  });
 }
 
 /** Aborts a method that is still running, and rejects with the error once it has ended; see {@link untilMethodEnds}. */
@@ -93,7 +118,7 @@ interface InterceptingCreator {
 
 type Intercept = (
   this: unknown,
-  interceptors: unknown,
+  interceptors: readonly object[],
   args: readonly unknown[],
   instance: unknown,
   callback: unknown,
@@ -105,7 +130,7 @@ type Intercept = (
 const callsKey = Symbol('nestjs-stan.methodCalls');
 
 /** The part of `StanContext` that is used here. */
-interface RunContext {
+interface RunContext extends ErrorContext {
   getArgByIndex(index: 0): HandlerDelivery;
   getArgByIndex(index: 1): unknown;
   [callsKey]?: MethodCalls | undefined;
@@ -123,15 +148,22 @@ class MethodCalls {
 
   run(next: () => Promise<unknown>, context: RunContext): Promise<unknown> {
     this.running += 1;
-    const work = next();
-    work.then(
-      () => this.ended(),
-      (error: unknown) => {
-        context.getArgByIndex(0).failedWith(error);
+    const onError = (error: unknown): void => {
+      context.getArgByIndex(0).failedWith(error);
+      setPendingError(context, error);
+    };
+    return next().then(
+      (result) => {
+        takePendingError(context);
         this.ended();
+        return isObservable(result) ? result.pipe(tap(throwIfError), tap({ error: onError })) : result;
+      },
+      (error: unknown) => {
+        onError(error);
+        this.ended();
+        throw error;
       },
     );
-    return work;
   }
 
   /** Undefined if the method is not running. */
@@ -145,6 +177,10 @@ class MethodCalls {
     this.running -= 1;
     this.idle?.check();
   }
+}
+
+function throwIfError(value: unknown): void {
+  if (isError(value)) throw value;
 }
 
 function isNonEmpty(list: unknown): boolean {

@@ -59,14 +59,23 @@ export const nestPatches = {
     scope: 'app',
     appliedAt: 'registration',
     why: "a transport sees only a filter's result, and cannot tell a returned error from a handler's return value",
-    ifMissing: 'an event is acked if a filter returns its error, and a final failure that a filter converts is retried',
+    ifMissing:
+      'an event is acked if a filter returns a value or its error, and a final failure that a filter converts is retried',
   },
   methodTracking: {
     target: 'InterceptorsConsumer.intercept',
     scope: 'app',
     appliedAt: 'registration',
-    why: 'an interceptor such as timeout() can complete while the method is still running',
-    ifMissing: 'an event may be retried, or its transaction committed, while its method is still running',
+    why: "an interceptor can complete while the method is still running, or hide the method's error",
+    ifMissing:
+      'an event may be retried, or its transaction committed, while its method is still running or after it has failed',
+  },
+  serializerInterceptor: {
+    target: 'ClassSerializerInterceptor.prototype.intercept',
+    scope: 'process',
+    appliedAt: 'first event',
+    why: "it serializes an event handler's result, which nobody reads, and may throw after the work is done",
+    ifMissing: 'a result that cannot be serialized fails its event',
   },
   /** Also wraps `exceptionFactory` of each ValidationPipe that a handler uses, and may hide a contract's class from it. */
   pipeErrors: {
@@ -107,7 +116,7 @@ interface NestPatch {
   readonly target: string;
   /** `app`: only objects of an app that has a `ServerStan`. */
   readonly scope: 'process' | 'app';
-  readonly appliedAt: 'import' | 'StanModule' | 'new ServerStan()' | 'registration' | 'app.init()';
+  readonly appliedAt: 'import' | 'StanModule' | 'new ServerStan()' | 'registration' | 'app.init()' | 'first event';
   /** Why no public API does the job. */
   readonly why: string;
   /** What happens if a version of Nest does not have the target. */

@@ -13,10 +13,9 @@ import { isInternalErrorReply, isRpcException } from '../patches/request-excepti
  * - `rejected`: the caller got the reason, such as an `RpcException`.
  * - `interrupted`: the caller got the error that the service had stopped or lost its connection.
  * - `internal`: the caller got "Internal server error", or the issues of an invalid reply.
- * - `swallowed`: an exception filter ended the request with neither a value nor an error.
  */
 export interface RequestFailure {
-  readonly kind: 'rejected' | 'interrupted' | 'internal' | 'swallowed';
+  readonly kind: 'rejected' | 'interrupted' | 'internal';
   readonly error: unknown;
   /** The errors that exception filters made of `error`, oldest first. */
   readonly replacements?: readonly unknown[];
@@ -28,10 +27,7 @@ export function logRequestFailure(log: SafeLogger, handler: string, subject: str
   if (kind === 'rejected' || kind === 'interrupted') return;
   const error = unwrap(failure.error);
   const reason = [error, ...replacements].map(explain).join('; then an exception filter failed with ');
-  const advice =
-    kind === 'swallowed'
-      ? '; an exception filter swallowed the error, so the caller sees a success'
-      : describeOrigin(error);
+  const advice = describeOrigin(error);
   const { message, stack } = describeError(error);
   logLine(log, {
     level: 'error',

@@ -14,6 +14,7 @@ export interface Subscribed {
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
   readonly hasOwnMaxInFlight: boolean;
+  readonly isBroadcast?: boolean;
   /** True for a replay inbox, which only forwards dead letters to handlers. */
   readonly isReplay?: boolean;
 }
@@ -23,6 +24,8 @@ export interface ServerContext {
   readonly driver: Driver;
   /** For ack waits and retries. */
   readonly clock: Clock;
+  /** When the app was created, by `clock`. A broadcast starts there. */
+  readonly createdAtMs: number;
   readonly options: ResolvedServerOptions;
   readonly events: ServerEvents;
   /** Whether this is the first start under the service's name. Known before the handlers subscribe. */

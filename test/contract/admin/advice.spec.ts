@@ -211,24 +211,6 @@ contract(
       await orders.expectEachEventOnce();
     });
 
-    it('in the warning of a predecessor removes only the new consumer on that subject', async () => {
-      const { stream, subject, other, manager } = await createOperatorStream(t, {});
-      const { service, ...orders } = await createOrders(t, subject);
-      await manager.consumers.add(stream, { durable_name: service, ack_policy: 'explicit', filter_subject: subject });
-      await orders.emit(1);
-      await (await (await manager.jetstream().consumers.get(stream, service)).next())!.ackAck();
-      const controllers = [subject, other].map((one) => listenerFor(one, {}, () => 0));
-      const app = await t.app({ controllers, server: { service } });
-      await eventually(async () =>
-        (await manager.consumers.list(stream).next()).every((one) => one.num_pending + one.num_ack_pending === 0),
-      );
-      await app.close();
-      await runAdvice(t.broker, app.log.find(({ text }) => text.includes('has acked up to 1'))!.text);
-      const left = (await manager.consumers.list(stream).next()).filter(({ name }) => name.includes(service));
-      expect(left).toMatchObject([{ name: service }, { config: { filter_subject: other } }]);
-      await orders.expectEachEventOnce();
-    });
-
     describe('with an event store', () => {
       const postgres = usePostgres();
 

@@ -112,10 +112,10 @@ contract(
       expect(errors()).toEqual([expect.stringContaining('password=secret')]);
     });
 
-    it('log the original error if a filter swallows it and so makes the reply invalid', async () => {
+    it('log the original error if a filter gives no reply', async () => {
       const respond = () => Promise.reject(new Error('the database is down'));
       const { ask, errors } = await start(price, respond, 'both', { catch: () => Promise.resolve() });
-      await expect(ask(seat)).rejects.toBeInstanceOf(InvalidReplyError);
+      await expect(ask(seat)).rejects.toEqual(internalError);
       expect(errors()).toEqual([expect.stringContaining('the database is down')]);
     });
 

@@ -153,10 +153,11 @@ contract(
       it.each([
         ['EMPTY', () => EMPTY],
         ['a promise of nothing', () => Promise.resolve()],
-      ])('do not swallow an error silently by returning %s', async (_, handle) => {
+        ['an observable of nothing', () => of(undefined)],
+      ])('fail the request by returning %s', async (_, handle) => {
         const { ask, lines } = await start(validate, { catch: handle });
-        expect(await ask()).toBeUndefined();
-        expect(lines('error')).toEqual([expect.stringMatching(/email must be an email.*swallowed/)]);
+        await expect(ask()).rejects.toEqual(internalError);
+        expect(lines('error')).toEqual([expect.stringMatching(/email must be an email/)]);
       });
 
       it('can reply with a fallback, which is no failure', async () => {

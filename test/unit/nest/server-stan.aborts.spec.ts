@@ -218,11 +218,16 @@ describe('the abort of a shutdown', () => {
     expect([job.failures, job.deadLetters]).toMatchObject([[{ interruptedBy: 'shutdown' }], []]);
   });
 
-  it('still acks a handler without timeoutMs that returns, with a warning', async () => {
+  it('leaves the event for redelivery if a handler without timeoutMs has read the signal and returns', async () => {
     const job = await startJob(returnOnAbort, { timeoutMs: false });
     await job.drain();
-    expect(job.isAcked()).toBe(true);
-    expect(lines).toContainEqual(expect.stringContaining('call signal.throwIfAborted(), or set timeoutMs'));
+    expect([job.isAcked(), job.failures]).toMatchObject([false, [{ next: 'redelivery', interruptedBy: 'shutdown' }]]);
+  });
+
+  it('does not fail a handler that has acked before it', async () => {
+    const job = await startJob((context) => (context.ack(), returnOnAbort(context)), { ackMode: 'manual' });
+    await job.drain();
+    expect([job.isAcked(), job.failures]).toEqual([true, []]);
   });
 
   it('cancels the timeout of a handler that does not end, which would keep the process alive', async () => {

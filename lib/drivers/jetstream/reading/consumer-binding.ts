@@ -11,7 +11,6 @@ import { AckPendingLimit } from './ack-pending-limit.js';
 import type { AckSender } from './ack-sender.js';
 import { ConsumerNotices } from './consumer-notices.js';
 import type { AbsoluteStart } from './copied-times.js';
-import { findPredecessor } from './find-predecessor.js';
 import { FollowedStream } from './followed-stream.js';
 import type { NewStart } from './followed-stream.js';
 import type { GroupPresence } from './group-presence.js';
@@ -283,10 +282,6 @@ export class ConsumerBinding {
     // A deletion is reported even if a peer was the first to create the replacement.
     if (newStart?.warning !== undefined && (isNew || lookup.hasDeleted === true))
       this.notices.warn(newStart.warning.reason, newStart.warning.advice);
-    if (isFirst && isNew && request.durableName !== undefined && request.startAt === 'first' && hasEvents(consumer)) {
-      const predecessor = await findPredecessor(api, stream.config.name, request).catch(() => undefined);
-      if (predecessor !== undefined) this.notices.reportPredecessor(stream.config.name, predecessor, consumer.name);
-    }
     this.subscription.requests.applyLimits(consumer.config);
     if (isFirst) this.notices.reportLimits(consumer.config);
     this.notices.recordPause(

@@ -1,13 +1,12 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { StanError } from '../../../core/errors/base.js';
-import { forgetCommand, resumeCommand } from '../../../core/errors/shell-command.js';
+import { resumeCommand } from '../../../core/errors/shell-command.js';
 import type { Problem } from '../../../core/reports/problems.js';
 import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
-import { getMinAckFloor } from '../ack-floor.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerConfig } from '../jetstream-api.js';
 
 interface ConsumerNoticesHost {
   readonly clientId: string;
@@ -40,18 +39,6 @@ export class ConsumerNotices {
   reportLimits(config: ConsumerConfig): void {
     this.warnOfInactiveThreshold(config);
     this.warnOfShortAckWait(config);
-  }
-
-  /** Call it when a new durable starts at the first event of its stream. */
-  reportPredecessor(stream: string, consumer: ConsumerInfo, ownName: string): void {
-    const { subject, queueGroup, durableName = '' } = this.request;
-    // The durable name may also be the name of the predecessor.
-    const forget = forgetCommand(subject, queueGroup ?? durableName, ownName);
-    const sequence = getMinAckFloor(consumer);
-    this.warn(
-      `it starts at the first event, although the consumer "${consumer.name}" of the stream "${stream}" has acked up to ${sequence}`,
-      `if this service replaces that consumer, stop it, delete its new position on this subject with "${forget}", and set startAt: { sequence: ${sequence + 1} }`,
-    );
   }
 
   /** A pause is deliberate, so it shows in the health check without a warning. */

@@ -1,6 +1,7 @@
 import { firstValueFrom, map } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 import { EmittedEvent } from '../../../../lib/nest/client/emitted-event.js';
+import { nextTurn } from '../../../support/wait.js';
 
 const receipt = { guid: 'g', subject: 'a', attempts: 1 };
 
@@ -33,6 +34,24 @@ describe('an emitted event', () => {
     event.pipe(map(({ guid }) => guid)).subscribe((it) => seen.push(it));
     event.settle(undefined, receipt);
     expect(seen).toEqual([receipt, receipt, 'g', 'complete']);
+  });
+
+  it('is awaited until it is stored, and then gives an observable of the receipt', async () => {
+    const { event } = make();
+    const publish = async () => event;
+    const published = publish();
+    expect(await Promise.race([published, nextTurn().then(() => 'pending')])).toBe('pending');
+    event.settle(undefined, receipt);
+    expect(await firstValueFrom(await published)).toBe(receipt);
+  });
+
+  it('rejects an await with its error, which is then not reported as unhandled', async () => {
+    const { event, unhandled } = make();
+    const awaited = Promise.resolve(event);
+    await nextTurn();
+    event.settle(new Error('lost'), undefined);
+    await expect(awaited).rejects.toThrow('lost');
+    expect(unhandled).toEqual([]);
   });
 
   it('gives a late subscriber the receipt', async () => {

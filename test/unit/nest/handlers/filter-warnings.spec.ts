@@ -27,14 +27,11 @@ function createFilter(type, handle) {
   return new TypedFilter();
 }
 
-const swallowed = [expect.stringMatching(/^Listener.handle: event 1 of "placed" .* swallowed .*: sold out/)];
 const replaced = [expect.stringMatching(/threw another error .*: sold out/)];
 const respond = (_error, host) => host.switchToHttp().getResponse().status(500);
 
 describe("a handler's error behind an exception filter", () => {
   it.each([
-    ['resolves with nothing', async () => undefined, 'acked', swallowed],
-    ['resolves with null', async () => null, 'acked', swallowed],
     [
       'catches all, beside one for another type',
       [{ catch: respond }, createFilter(RangeError, respond)],
@@ -47,24 +44,15 @@ describe("a handler's error behind an exception filter", () => {
     expect(await failBehind(filter)).toEqual({ outcomes: [outcome], warnings });
   });
 
-  it('is logged only by name if the filter returns the body of an HTTP response', async () => {
-    expect(await failBehind(() => ({ statusCode: 500 }))).toEqual({
-      outcomes: ['acked'],
-      warnings: [expect.stringMatching(/swallowed .*: Error \(1 hidden/)],
-    });
-  });
-
   it('is logged if it comes from an observable', async () => {
-    const { warnings } = await failBehind(
-      async () => undefined,
-      ['sold out'],
-      (text) => throwError(() => new Error(text)),
-    );
-    expect(warnings).toEqual(swallowed);
+    const { warnings } = await failBehind(respond, ['sold out'], (text) => throwError(() => new Error(text)));
+    expect(warnings).toEqual(replaced);
   });
 
   it.each([
     ['returns nothing synchronously', () => undefined],
+    ['resolves with nothing', async () => undefined],
+    ['returns a value', () => of('ignored')],
     ['rethrows it', (error: Error) => Promise.reject(error)],
     ['wraps its message', (error) => Promise.reject(new Error(`no order: ${error.message}`))],
     ['masks its message', () => Promise.reject(new Error('sold ***'))],
@@ -77,16 +65,12 @@ describe("a handler's error behind an exception filter", () => {
   it.each([
     ['returns EMPTY', () => EMPTY],
     ['resolves with EMPTY', async () => EMPTY],
-    ['returns a value', () => of('ignored')],
   ])('is acked without a warning if the filter %s', async (_name, filter) => {
     expect(await failBehind(filter)).toEqual({ outcomes: ['acked'], warnings: [] });
   });
 
-  it.each([
-    ['resolves with nothing', async () => undefined],
-    ['crashes with a TypeError', respond],
-  ])('is logged only by name if a filter for its type %s', async (_name, filter) => {
-    const { warnings } = await failBehind([{ catch: () => EMPTY }, createFilter(Error, filter)]);
+  it('is logged only by name if a filter for its type crashes with a TypeError', async () => {
+    const { warnings } = await failBehind([{ catch: () => EMPTY }, createFilter(Error, respond)]);
     expect(warnings).toEqual([expect.stringContaining(': Error (1 hidden error so far)')]);
     expect(warnings[0]).not.toContain('sold out');
   });
@@ -95,7 +79,7 @@ describe("a handler's error behind an exception filter", () => {
     ['equal', () => 'sold out', [1, 10]],
     ['different', (index) => `no seat ${index}`, [1, 2, 3, 4, 5, 10]],
   ])('is logged for only a few of 30 %s errors', async (_name, toMessage, counts) => {
-    const { warnings } = await failBehind(async () => undefined, upTo(30).map(toMessage));
+    const { warnings } = await failBehind(respond, upTo(30).map(toMessage));
     expect(warnings.map((text) => Number(/(\d+) hidden/.exec(text)[1]))).toEqual(counts);
   });
 });

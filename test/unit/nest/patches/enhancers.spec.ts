@@ -1,6 +1,7 @@
 import {
   BadRequestException,
   Catch,
+  ClassSerializerInterceptor,
   Controller,
   UseFilters,
   UseInterceptors,
@@ -8,10 +9,11 @@ import {
   ValidationPipe,
 } from '@nestjs/common';
 import type { CallHandler } from '@nestjs/common';
+import { Reflector } from '@nestjs/core';
 import { Ctx, Payload, RpcException } from '@nestjs/microservices';
 import { Exclude, Transform } from 'class-transformer';
 import { IsInt, IsOptional, ValidateBy } from 'class-validator';
-import { EMPTY, of, takeUntil, Subject } from 'rxjs';
+import { catchError, concat, EMPTY, lastValueFrom, map, of, retry, Subject, takeUntil, throwError } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 
 import {
@@ -159,9 +161,37 @@ describe.each([
     ['throws a final error', () => fail(new NonRetriableException('no')), down, 'deadLetter'],
     ['converts a final error', () => fail(new Error('mapped')), new NonRetriableException('no'), 'deadLetter'],
     ['returns EMPTY', () => EMPTY, down, 'acked'],
-    ['returns an observable of a value', () => of({ error: 'logged' }), down, 'acked'],
+    ['returns an observable of a value', () => of({ error: 'logged' }), down, 'redelivery'],
+    ['resolves with EMPTY', async () => EMPTY, down, 'acked'],
+    ['resolves with nothing', async () => undefined, down, 'redelivery'],
+    ['resolves with an observable of a value', async () => of(1), down, 'redelivery'],
+    ['returns null', () => null, down, 'redelivery'],
+    ['returns a body', () => ({ statusCode: 500 }), down, 'redelivery'],
+    ['returns a body for a final error', () => ({ statusCode: 500 }), new NonRetriableException('no'), 'deadLetter'],
   ])('that %s', async (_name, handle, thrown, outcome) => {
     expect(await outcomeWith(filter(handle), () => fail(thrown))).toBe(outcome);
+  });
+
+  it('gets an error that the handler returns', async () => {
+    expect(
+      await outcomeWith(
+        filter(() => fail(new NonRetriableException('no'))),
+        () => down,
+      ),
+    ).toBe('deadLetter');
+  });
+
+  it('can ignore the error of an observable that has emitted a value before', async () => {
+    expect(
+      await outcomeWith(
+        filter(() => EMPTY),
+        () =>
+          concat(
+            of(1),
+            throwError(() => down),
+          ),
+      ),
+    ).toBe('acked');
   });
 });
 
@@ -182,4 +212,68 @@ it('an interceptor that completes early does not get the event acked before the 
   mayEnd.open();
   expect(await outcome).toBe('acked');
   await eventually(() => message.acks === 1);
+});
+
+const piping = (operator) => UseInterceptors({ intercept: (_context, next) => next.handle().pipe(operator) });
+
+describe.each([
+  ['throws', (error) => fail(error)],
+  ['returns', (error) => error],
+  ['returns an observable that fails with', (error) => throwError(() => error)],
+  ['returns an array with a promise that rejects with', (error) => [Promise.reject(error)]],
+])('if a handler %s an error, an interceptor', (_, failWith) => {
+  const awaiting = UseInterceptors({ intercept: (_context, next) => lastValueFrom(next.handle()).catch(() => ({})) });
+
+  it.each([
+    ['replaces it with a value', piping(catchError(() => of({ success: false }))), 'deadLetter'],
+    ['catches it, and resolves with a value', awaiting, 'deadLetter'],
+    ['wraps each result', piping(map((data) => ({ data }))), 'deadLetter'],
+    ['replaces it with EMPTY', piping(catchError(() => EMPTY)), 'acked'],
+    ['runs the handler again with success', piping(retry(1)), 'acked'],
+  ])('that %s', async (_name, interceptor, outcome) => {
+    let runs = 0;
+    const body = () => ((runs += 1) === 1 ? failWith(new NonRetriableException('no')) : { saved: true });
+    expect(await outcomeWith([interceptor], body)).toBe(outcome);
+  });
+});
+
+it('a method that throws after its interceptor has completed fails the run', async () => {
+  const [started, mayEnd] = [latch(), latch()];
+  const stop = new Subject<void>();
+  const { outcome } = await deliver([piping(takeUntil(stop))], () => {
+    started.open();
+    return mayEnd.promise.then(() => fail(new Error('the database is down')));
+  });
+  await started.wait();
+  stop.next();
+  await settled();
+  mayEnd.open();
+  expect(await outcome).toBe('redelivery');
+});
+
+describe('a ClassSerializerInterceptor', () => {
+  const unserializable = Object.defineProperty({}, 'lines', { enumerable: true, get: () => fail(new Error('lazy')) });
+
+  it("passes an event handler's result on unchanged, also within a subclass", async () => {
+    const seen = [];
+    class Auditing extends ClassSerializerInterceptor {
+      override async intercept(context, next) {
+        return (await super.intercept(context, next)).pipe(map((result) => seen.push(result)));
+      }
+    }
+    for (const Interceptor of [Auditing, ClassSerializerInterceptor])
+      expect(await outcomeWith([UseInterceptors(new Interceptor(new Reflector()))], () => unserializable)).toBe(
+        'acked',
+      );
+    expect([seen.length, seen[0] === unserializable]).toEqual([1, true]);
+  });
+
+  it('still serializes the results of routes', async () => {
+    const interceptor = new ClassSerializerInterceptor(new Reflector());
+    await outcomeWith([UseInterceptors(interceptor)], () => undefined);
+    const route = { getArgByIndex: () => ({}), getHandler: () => fail, getClass: () => Order };
+    const order = Object.assign(new Order(), { id: 1, isAdmin: true });
+    const result = await interceptor.intercept(route, { handle: () => of(order) });
+    expect(await lastValueFrom(result)).not.toHaveProperty('isAdmin');
+  });
 });

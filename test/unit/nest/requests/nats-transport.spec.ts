@@ -163,7 +163,11 @@ const cases: Record<string, Case> = {
   },
   'a filter with a fallback': { ...throws(notFound), ...filter(() => of('fallback')) },
   'a filter that returns a plain value': { ...throws(notFound), ...filter(() => ({ ok: false })) },
-  'a filter that swallows the error': { ...throws(notFound), ...filter(() => EMPTY) },
+  'a filter that swallows the error': {
+    ...throws(notFound),
+    ...filter(() => EMPTY),
+    ...failsWith('EMPTY', internalError),
+  },
   'a filter that returns nothing': { ...throws(notFound), ...filter(() => undefined) },
   'a filter that returns a 404': {
     ...throws(notFound),
