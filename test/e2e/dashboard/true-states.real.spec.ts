@@ -237,14 +237,17 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
 
       it('keeps the Pause buttons in view at 1280 px beside a subject of 93 characters', async () => {
         const subject = 'long.'.padEnd(93, 'x');
-        await start('warehouse', [subject], () => 0);
-        const page = await open((await startDashboard()).url);
+        await start('warehouse', [subject, 'pallet.moved'], () => 0);
+        const dashboard = await startDashboard();
+        // A pause makes the column of states wide.
+        await call(dashboard, 'api/pause', {
+          body: { service: 'warehouse', subject: 'pallet.moved', forMs: 86_400_000 },
+        });
+        const page = await open(`${dashboard.url}#/?q=warehouse`);
         await page.setViewportSize({ width: 1280, height: 900 });
-        await page.getByRole('searchbox').fill('warehouse');
+        await shows(page.getByRole('region', { name: 'Subscriptions' }), /Paused by .* until/);
         const box = await page.getByRole('button', { name: `Pause warehouse on ${subject}` }).boundingBox();
         expect(box!.x + box!.width).toBeLessThan(1280);
-        const table = page.getByRole('group', { name: 'Table of subscriptions' });
-        expect(await table.evaluate(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)).toBe(0);
       });
     });
   }

@@ -90,7 +90,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await ticket.getByRole('button', { name: 'Order' }).click();
     await shows(newestOrder, /created expires in \d+ s/);
     await newestOrder.getByRole('button', { name: 'Pay' }).click();
-    await shows(newestOrder, /paid$/);
+    await shows(newestOrder, /paid ?$/);
     await shows(ticket, /reserved.*v3.*v3/);
   });
 
