@@ -13,7 +13,7 @@ import { STAN_TRANSPORT, StanEventPattern } from './stan-event-pattern.js';
  * @param subject - a subject for this job alone, without wildcards
  * @param expression - five cron fields, or six with seconds first
  * @param transport - as for `@StanEventPattern`
- * @throws InvalidOptionError (STAN_INVALID_OPTION) at startup, for a schedule that cannot work
+ * @throws InvalidOptionError (STAN_INVALID_OPTION) at startup, for a schedule that cannot work or is ambiguous
  * @example
  * `@StanCron('sales.report', '0 2 * * *') async report(@Payload() { dueAt }: StanCronEvent) { await save(dueAt); }`
  * @publicApi

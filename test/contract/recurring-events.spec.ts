@@ -88,12 +88,17 @@ contract(
       await expect(start({ schedules: { [`${subject}x`]: false } })).rejects.toThrow(`did you mean`);
     });
 
-    it('warn if another service has another schedule for the subject', async () => {
+    it('fail the start if a running service has another schedule for the subject', async () => {
       const first = createJob('0 0 1 1 *');
-      await first.start();
-      const { log } = await createJob('0 0 1 7 *', {}, first.subject).start();
-      const clash = `"${first.service}" also schedules "${first.subject}"`;
-      await eventually(() => log.some(({ level, text }) => level === 'warn' && text.includes(clash)));
+      const running = await first.start();
+      const second = createJob('0 0 1 7 *', {}, first.subject);
+      await expect(second.start()).rejects.toThrow(`"${first.service}" schedules "${first.subject}"`);
+      await running.close();
+      await second.start();
+    });
+
+    it('fail the start for a time zone that would be misread', async () => {
+      await expect(createJob('0 0 1 1 *', { timeZone: 'BST' }).start()).rejects.toThrow('Asia/Dhaka');
     });
 
     it('use dueAt as the inbox id of an event that was emitted without one', async () => {

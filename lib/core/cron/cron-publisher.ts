@@ -28,6 +28,8 @@ export class CronPublisher {
   private contestedMs: number | 'unknown' | undefined;
   private lastDueAtMs = 0;
   private checkedAtMs = Infinity;
+  /** How long the subject is relied on to keep an event. STAN does not tell its limits, and any limit can change. */
+  private keptMs = 3_600_000;
   private isStopped = false;
 
   constructor(private readonly setup: CronPublisherSetup) {
@@ -43,6 +45,11 @@ export class CronPublisher {
 
   get stats(): { readonly lastDueAtMs: number; readonly skippedCount: number } {
     return { lastDueAtMs: this.lastDueAtMs, skippedCount: this.channel.skippedCount };
+  }
+
+  /** Call it before `start()` with the age limit of the subject's stream. */
+  setMaxAge(maxAgeMs: number): void {
+    this.keptMs = Math.min(this.keptMs, maxAgeMs);
   }
 
   start(): void {
@@ -125,7 +132,7 @@ export class CronPublisher {
     this.attempts.delete(due);
     if (due !== 'unknown') {
       this.publishedMs = Math.max(this.publishedMs, due);
-      this.setup.stored?.markAsRun(subject);
+      this.markAsRun(due);
     }
     if (this.pending === due) this.pending = undefined;
     if (problems.clear(this)) log(`the schedule of "${subject}" is being published again`);
@@ -133,17 +140,34 @@ export class CronPublisher {
   }
 
   private async findMissed(): Promise<void> {
-    const { subject, stored } = this.setup;
+    const { subject, schedule, stored } = this.setup;
     const [lastMs, record] = await Promise.all([this.channel.readPosition(), stored?.get(subject)]);
     let positionMs = lastMs;
     if (record?.hasRun === false) {
       const sinceMs = Date.parse(record.since);
-      if (lastMs !== undefined && lastMs > sinceMs) stored?.markAsRun(subject);
+      if (lastMs !== undefined && lastMs > sinceMs) this.markAsRun(lastMs);
       // The first stored schedule of a subject may have run before, under a release that stored none.
       else if (lastMs === undefined || record.isChanged) positionMs = sinceMs;
+    } else if (record !== undefined) {
+      if (lastMs !== undefined) this.markAsRun(lastMs);
+      else if (record.positionMs === undefined) this.markAsRun(this.checkedAtMs);
+      else {
+        // The last event has expired. The stored position can lack only due times that `markAsRun()` does not store.
+        const dueMs = schedule.latest(record.positionMs, this.checkedAtMs);
+        if (dueMs !== undefined && this.mayExpire(dueMs)) positionMs = record.positionMs;
+      }
     }
     if (positionMs === undefined || this.pending !== 'unknown') return;
-    this.pending = this.setup.schedule.latest(positionMs, this.checkedAtMs);
+    this.pending = schedule.latest(positionMs, this.checkedAtMs);
+  }
+
+  private markAsRun(timeMs: number): void {
+    this.setup.stored?.markAsRun(this.setup.subject, timeMs, this.mayExpire(timeMs));
+  }
+
+  /** Whether an event of this time may be gone before the next one is due. */
+  private mayExpire(timeMs: number): boolean {
+    return this.setup.schedule.next(timeMs) - timeMs > this.keptMs;
   }
 
   private withTimeLimit(work: (assertCurrent: () => void) => Promise<void>): Promise<void> {

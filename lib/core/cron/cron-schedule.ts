@@ -18,16 +18,9 @@ export class CronSchedule {
    * @throws InvalidOptionError (STAN_INVALID_OPTION)
    */
   static async parse(text: ScheduleText, owner: string): Promise<CronSchedule> {
-    const { expression, timeZone = 'UTC', overriddenBy = {} } = text;
-    const invalid = (
-      field: 'expression' | 'timeZone',
-      expected: string,
-      details?: ErrorOptions,
-    ): InvalidOptionError => {
-      const override = overriddenBy[field];
-      const location = { ...details, owner: override === undefined ? owner : 'ServerStan' };
-      return new InvalidOptionError(override ?? field, expected, text[field], location);
-    };
+    const { expression, timeZone = 'UTC' } = text;
+    const invalid = (field: Field, expected: string, details?: ErrorOptions): InvalidOptionError =>
+      toInvalidError(text, owner, field, expected, details);
     if (!isTimeZone(timeZone)) throw invalid('timeZone', 'an IANA time zone, such as "Europe/Berlin"');
     const expected = 'a cron expression of five fields, or six with seconds, such as "0 2 * * *"';
     // croner takes a string with a colon for a single date.
@@ -55,25 +48,31 @@ export class CronSchedule {
     throw invalid('expression', 'an expression that is due at some time');
   }
 
-  /** Warnings about text that is valid, but means something else to other schedulers or to its author. */
-  listAmbiguities(): string[] {
+  /**
+   * Rejects text that is valid, but means something else to other schedulers or to its author. It is not part of
+   * `parse()`, since the commands also read the schedules of services that run an earlier release.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION)
+   */
+  assertUnambiguous(text: ScheduleText, owner: string): void {
     const { expression, timeZone } = this;
     const [day = '', , weekday = ''] = expression.split(' ').slice(-3);
-    const warnings: string[] = [];
-    if (/^(?!utc|gmt)[a-z]{3}$/i.test(timeZone)) {
+    if (/^(?!utc|gmt|[cew]et)[a-z]{3}$/i.test(timeZone)) {
       const resolved = new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone;
-      warnings.push(`the time zone "${timeZone}" is read as ${resolved}; use an IANA name, such as "Europe/London"`);
+      const expected = `an IANA name, such as "Europe/London" (this abbreviation is read as ${resolved})`;
+      throw toInvalidError(text, owner, 'timeZone', expected);
     }
-    if (day === '?' && /(^|,)\d/.test(weekday))
-      warnings.push(`in "${expression}" the weekday 1 is Monday, but in Quartz and AWS it is Sunday; use names: MON`);
+    if (day === '?' && /(^|,)\d/.test(weekday)) {
+      const expected = 'weekdays by name, such as MON (1 is Monday here, but Sunday in Quartz and AWS)';
+      throw toInvalidError(text, owner, 'expression', expected);
+    }
     // crontab requires both to match if one begins with "*", and `@nestjs/schedule` if one has all values.
     const isEither = ![day, weekday].some((field) => /^([*?]?$|\+)/.test(field));
-    if (isEither && (/^(\*|1-31$)/.test(day) || /^(\*|(0-[67]|1-7|sun-sat)$)/i.test(weekday)))
-      warnings.push(
-        `"${expression}" is due if its day or its weekday matches, while some schedulers require both; put "+" ` +
-          'before the weekday to require both',
-      );
-    return warnings;
+    if (isEither && (/^(\*|1-31$)/.test(day) || /^(\*|(0-[67]|1-7|sun-sat)$)/i.test(weekday))) {
+      const expected =
+        '"+" before the weekday, or "*" as the day or the weekday (this is due if either matches, while other ' +
+        'schedulers require both)';
+      throw toInvalidError(text, owner, 'expression', expected);
+    }
   }
 
   /** The first due time after `afterMs`; Infinity if there is none. */
@@ -97,6 +96,20 @@ export class CronSchedule {
 
 /** Not yet validated. */
 type ScheduleText = Pick<CronDeclaration, 'expression' | 'timeZone' | 'overriddenBy'>;
+
+type Field = 'expression' | 'timeZone';
+
+function toInvalidError(
+  text: ScheduleText,
+  owner: string,
+  field: Field,
+  expected: string,
+  details?: ErrorOptions,
+): InvalidOptionError {
+  const override = text.overriddenBy?.[field];
+  const location = { ...details, owner: override === undefined ? owner : 'ServerStan' };
+  return new InvalidOptionError(override ?? field, expected, text[field], location);
+}
 
 function isTimeZone(value: unknown): value is string {
   if (typeof value !== 'string') return false;

@@ -12,16 +12,18 @@ import { publishAttempt } from './cron-channel.js';
 import type { CronChannelSetup } from './cron-channel.js';
 
 /**
- * Stores a service's schedules and when each began, which the subject of a job that has never run cannot show. Each
- * message has the full list. The jobs also run without it, so a failure is only logged.
+ * Stores a service's schedules, when each began and how far it has run, which a job's subject cannot show if it has no
+ * event. Each message has the full list. The jobs also run without it, so a failure is only logged.
  */
 export class StoredSchedules {
   private readonly subject: string;
   private readonly task: PeriodicTask;
   private readonly declared: DeclaredSchedule[] = [];
   private schedules = new Map<string, StoredSchedule>();
-  /** The subjects whose schedule has published a due time. */
-  private readonly haveRun = new Set<string>();
+  /** By subject, the time up to which its schedule has been published: as stored, and as this instance has to store it. */
+  private positions = new Map<string, number>();
+  private readonly ownPositions = new Map<string, number>();
+  private isDirty = false;
   private readonly stopped = new AbortController();
   private since = '';
   private isDeclared = false;
@@ -57,21 +59,33 @@ export class StoredSchedules {
     this.stopped.abort();
   }
 
-  /** Without this record, a job whose last event has expired would look as if it had missed its first run. */
-  markAsRun(subject: string): void {
-    if (this.haveRun.has(subject) || this.schedules.get(subject)?.hasRun === true) return;
-    this.haveRun.add(subject);
+  /**
+   * Records that a schedule has been published up to a time. To keep a frequent job from storing a message per run, only
+   * its first position is stored, unless the event `mayExpire` before the next one is due.
+   */
+  markAsRun(subject: string, timeMs: number, mayExpire: boolean): void {
+    const knownMs = this.ownPositions.get(subject) ?? this.positions.get(subject);
+    if (knownMs !== undefined && (!mayExpire || timeMs <= knownMs)) return;
+    this.ownPositions.set(subject, timeMs);
+    this.isDirty = true;
     this.task.start();
     void this.task.runNow();
   }
 
-  /** `undefined` while the list cannot be read, and after `markAsRun()`. Never rejects. */
-  async get(subject: string): Promise<StoredSchedule | undefined> {
+  /** `undefined` while the list cannot be read, and once `markAsRun()` has had an effect. Never rejects. */
+  async get(subject: string): Promise<(StoredSchedule & { readonly positionMs: number | undefined }) | undefined> {
     await this.firstAttempt;
-    return this.haveRun.has(subject) ? undefined : this.schedules.get(subject);
+    const schedule = this.ownPositions.has(subject) ? undefined : this.schedules.get(subject);
+    return schedule === undefined ? undefined : { ...schedule, positionMs: this.positions.get(subject) };
   }
 
   private async store(): Promise<void> {
+    do await this.storeOnce();
+    while (this.isDirty && this.task.isStarted);
+    this.task.stop();
+  }
+
+  private async storeOnce(): Promise<void> {
     const { driver, emptyAfterMs, onRead } = this.setup;
     const { subject, since, declared } = this;
     const problem = subjectProblem(subject);
@@ -81,18 +95,24 @@ export class StoredSchedules {
     const stored = last === undefined ? [] : parseSchedules(last.data);
     // Other subjects stay: they may belong to another release or process of the service.
     const schedules = new Map(stored.map((schedule) => [schedule.subject, schedule]));
+    const positions = new Map(last === undefined ? [] : parsePositions(last.data));
+    this.isDirty = false;
     for (const own of declared) {
       const old = schedules.get(own.subject);
       const isSame = old?.expression === own.expression && old.timeZone === own.timeZone && old.isOff === own.isOff;
-      const hasRun = this.haveRun.has(own.subject);
-      if (isSame) schedules.set(own.subject, { ...old, ...own, hasRun: hasRun || old.hasRun });
       // Later on, a difference means that a newer deploy has replaced this instance's schedule.
-      else if (!this.isDeclared) schedules.set(own.subject, { ...own, since, isChanged: old !== undefined, hasRun });
+      if (!isSame && this.isDeclared) continue;
+      const ownMs = this.ownPositions.get(own.subject);
+      const hasRun = ownMs !== undefined;
+      if (isSame) schedules.set(own.subject, { ...old, ...own, hasRun: hasRun || old.hasRun });
+      else schedules.set(own.subject, { ...own, since, isChanged: old !== undefined, hasRun });
+      if (!isSame) positions.delete(own.subject);
+      if (hasRun) positions.set(own.subject, Math.max(ownMs, positions.get(own.subject) ?? ownMs));
     }
-    const runCount = this.haveRun.size;
     if (this.schedules.size === 0) onRead();
     this.schedules = schedules;
-    const data = Buffer.from(JSON.stringify({ version, schedules: [...schedules.values()] }));
+    this.positions = positions;
+    const data = encodeSchedules(schedules, positions);
     const headerText = encodeHeaders(subject, new Map([['id', randomUUID()]]));
     // The server disconnects a client that exceeds its maximum payload.
     if (data.length > (driver.maxDataBytes(subject, headerText.length) ?? Infinity))
@@ -100,14 +120,13 @@ export class StoredSchedules {
     if (this.task.isStarted && last?.data.equals(data) !== true)
       await publishAttempt(this.setup, subject, { data, headerText });
     this.isDeclared = true;
-    if (this.haveRun.size === runCount) this.task.stop();
   }
 
   private warn(reason: string): void {
     if (!this.task.isStarted || !this.warnings.allows()) return;
     this.setup.warn(
-      `the schedules are not stored on "${this.subject}" yet, so a job's first run is lost if the service is down at ` +
-        `that time: ${reason}`,
+      `the schedules are not stored on "${this.subject}" yet, so a missed run is made up only if the job's subject has ` +
+        `an earlier one: ${reason}`,
     );
   }
 }
@@ -145,6 +164,23 @@ export function parseSchedules(data: Buffer): StoredSchedule[] {
     );
   if (found === version && Array.isArray(schedules) && schedules.every(isStoredSchedule)) return schedules;
   throw new Error('the last event is not a list of schedules; nothing else may use that subject');
+}
+
+/**
+ * The positions are a field of their own, because 1.0.5 drops such a field when it starts, whereas it would keep a field
+ * of a schedule without updating it. An outdated position would repeat a run.
+ */
+function encodeSchedules(
+  schedules: ReadonlyMap<string, StoredSchedule>,
+  positions: ReadonlyMap<string, number>,
+): Buffer {
+  const field = positions.size > 0 && { positionsMs: Object.fromEntries(positions) };
+  return Buffer.from(JSON.stringify({ version, schedules: [...schedules.values()], ...field }));
+}
+
+function parsePositions(data: Buffer): [string, number][] {
+  const { positionsMs } = JSON.parse(data.toString('utf8')) as { readonly positionsMs?: object | null };
+  return Object.entries(positionsMs ?? {}).filter((entry): entry is [string, number] => Number.isFinite(entry[1]));
 }
 
 function isStoredSchedule(value: unknown): value is StoredSchedule {

@@ -2,6 +2,7 @@ import type { CronChannelSetup } from '../../core/cron/cron-channel.js';
 import { CronPublisher } from '../../core/cron/cron-publisher.js';
 import { CronSchedule } from '../../core/cron/cron-schedule.js';
 import { StoredSchedules } from '../../core/cron/stored-schedules.js';
+import { InvalidOptionError } from '../../core/errors/options.js';
 import { printable } from '../../core/errors/printable.js';
 import { getQueriedCluster, queryInstances } from '../../core/instances/instance-query.js';
 import type { JobState } from '../../core/observe/service-state.js';
@@ -53,7 +54,7 @@ export class CronJobs {
         log(`the schedule of "${subject}" is switched off by the option schedules`);
         continue;
       }
-      for (const text of schedule.listAmbiguities()) warn(text);
+      schedule.assertUnambiguous(cron, name);
       const publisher = new CronPublisher({
         ...this.createSetup(service),
         subject,
@@ -70,11 +71,21 @@ export class CronJobs {
     }
   }
 
+  /**
+   * Call it before subscribing, so that a job never runs on another service's schedule.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION)
+   */
+  async check(): Promise<void> {
+    if (this.publishers.size === 0) return;
+    const readLimits = async ([{ subject }, publisher]: [SubscribableHandler, CronPublisher]): Promise<void> =>
+      publisher.setMaxAge((await this.context.driver.readLimits?.(subject))?.maxAgeMs ?? Infinity);
+    await Promise.all([this.assertNoSharedSubjects(), ...[...this.publishers].map(readLimits)]);
+  }
+
   /** Call it after subscribing: a new durable would miss an event that is published before it exists. */
   start(): void {
     if (this.isStopped) return;
     for (const part of [...this.stored.values(), ...this.publishers.values()]) part.start();
-    if (this.publishers.size > 0) void this.warnOfSharedSubjects();
   }
 
   stop(): void {
@@ -115,8 +126,7 @@ export class CronJobs {
     service: string,
   ): Pick<CronChannelSetup, 'service' | 'emptyAfterMs' | 'clock' | 'realTime'> & Pick<ServerContext, 'driver'> {
     const { driver, clock } = this.context;
-    // The broker of a test harness runs in this process.
-    const emptyAfterMs = clock.scheduleTime === undefined ? 1_000 : 50;
+    const emptyAfterMs = clock.scheduleTime === undefined ? 1_000 : harnessReplyMs;
     return { service, driver, emptyAfterMs, clock: clock.scheduleTime ?? clock, realTime: realTimeOf(clock) };
   }
 
@@ -133,12 +143,15 @@ export class CronJobs {
   }
 
   /** Of two services that clash, the one that starts later finds the other. */
-  private async warnOfSharedSubjects(): Promise<void> {
-    const { driver, options, events } = this.context;
-    const { connection } = options;
-    const { instances } = await queryInstances(driver, getQueriedCluster(connection));
-    const reported = listReportedSchedules(instances);
-    for (const [{ name, subject, service }, { info }] of this.isStopped ? [] : this.publishers) {
+  private async assertNoSharedSubjects(): Promise<void> {
+    const { driver, options, clock } = this.context;
+    const { connection, service: ownService } = options;
+    const waitMs = clock.scheduleTime === undefined ? undefined : harnessReplyMs;
+    const { instances } = await queryInstances(driver, getQueriedCluster(connection), undefined, waitMs);
+    // Another release of this service may have both another group and another schedule.
+    const others = instances.filter(({ owner }) => owner === undefined || owner !== ownService);
+    const reported = listReportedSchedules(others);
+    for (const [{ name, subject, service }, { info }] of this.publishers) {
       const other = reported.find(
         (one) =>
           one.subject === subject &&
@@ -146,11 +159,18 @@ export class CronJobs {
           (one.expression !== info.expression || one.timeZone !== info.timeZone),
       );
       if (other === undefined) continue;
-      const clash = printable(`"${other.service}" also schedules "${subject}", for "${other.expression}"`);
-      events.log.warn(
-        `${name}: the service ${clash}, so both jobs run at the times of both schedules; give each job a subject of ` +
-          `its own, such as "${service}.${subject}"`,
+      const clash = printable(
+        `"${other.service}" schedules "${subject}" for "${other.expression}" (${other.timeZone})`,
       );
+      throw new InvalidOptionError('subject', 'a subject that no other service schedules differently', subject, {
+        owner: name,
+        conflict:
+          `is in use: the service ${clash}, so both jobs would run at the times of both schedules; give each job a ` +
+          `subject of its own, such as "${service}.${subject}"`,
+      });
     }
   }
 }
+
+/** The broker of a test harness runs in this process. */
+const harnessReplyMs = 50;

@@ -122,6 +122,7 @@ export class Subscriptions {
       'the limits of its streams',
       Promise.all(handlers.map((handler) => checkStream(this.driver, handler))),
     );
+    await this.startup.waitFor('the check of its schedules', this.cronJobs.check());
     await this.startup.waitFor('its waiting stream', this.factory.waiting.open(handlers));
     const withServiceRecords = await this.startup.waitFor('the event store', findHandlersWithServiceRecords(checked));
     // The app may begin to shut down while it is still starting.

@@ -54,6 +54,7 @@ class Service {
     skewMs = 0,
     isOff = false,
     storesList = true,
+    maxAgeMs = Infinity,
     readDurable = undefined as (() => Promise<object>) | undefined,
   } = {}) {
     const { clock } = this;
@@ -114,6 +115,7 @@ class Service {
       log: () => undefined,
       warn: (text) => instance.warnings.push(text),
     });
+    publisher.setMaxAge(maxAgeMs);
     if (storesList) stored.start();
     if (!isOff) publisher.start();
     await settled();
@@ -215,6 +217,49 @@ describe('CronPublisher', () => {
     service.events.length = 0;
     await service.start();
     expect(service.published).toEqual([]);
+  });
+
+  describe('if events expire before the next one is due', () => {
+    /** Runs a job twice, and stops it until `downMs` later, when its events have expired. */
+    async function runAndExpire(downMs: number) {
+      const service = new Service();
+      const start = () => service.start({ maxAgeMs: 10_000 });
+      const first = await start();
+      await service.clock.advance(2 * minuteMs);
+      first.stop();
+      await service.clock.advance(downMs);
+      service.events.length = 0;
+      return { service, start };
+    }
+
+    it.each([
+      ['makes up the latest missed time once', 2.5 * minuteMs, ['04:00']],
+      ['does not repeat the last run', 0.5 * minuteMs, []],
+    ])('%s', async (_title, downMs, expected) => {
+      const { service, start } = await runAndExpire(downMs);
+      (await start()).stop();
+      expect(service.events.splice(0).map(({ dueAt }) => dueAt.slice(14, 19))).toEqual(expected);
+      await start();
+      expect(service.published).toEqual([]);
+    });
+
+    it('repeats no run of 1.0.5, which drops the positions, but makes up the next missed time', async () => {
+      const { service, start } = await runAndExpire(1.5 * minuteMs);
+      const { version, schedules } = JSON.parse(String(service.lists.at(-1)));
+      service.lists.push(Buffer.from(JSON.stringify({ version, schedules })));
+      (await start()).stop();
+      expect(service.published).toEqual([]);
+      await service.clock.advance(minuteMs);
+      await start();
+      expect(service.published).toEqual(['04:00']);
+    });
+  });
+
+  it('stores no position per run for a frequent job whose events are kept', async () => {
+    const service = new Service();
+    await service.start();
+    await service.clock.advance(10 * minuteMs);
+    expect(service.lists).toHaveLength(2);
   });
 
   it('catches up on a time that a release without stored schedules has missed', async () => {

@@ -64,9 +64,10 @@ describe('CronSchedule and the expressions of other schedulers', () => {
     ['Quartz', '0 15 10 L * ?', '01-31T10:15'],
     ['Quartz', '0 15 10 ? * FRI#3', '01-15T10:15'],
     ['AWS, without the year', '0 18 ? * MON-FRI', '01-01T18:00'],
-  ])('keeps the meaning that %s gives "%s", without a warning', async (_source, expression, first) => {
+  ])('keeps the meaning that %s gives "%s"', async (_source, expression, first) => {
     const schedule = await parse(expression);
-    expect([schedule.next(fromMs), schedule.listAmbiguities()]).toEqual([Date.parse(`2027-${first}Z`), []]);
+    schedule.assertUnambiguous(schedule, 'Jobs.run');
+    expect(schedule.next(fromMs)).toBe(Date.parse(`2027-${first}Z`));
   });
 
   it.each([
@@ -82,12 +83,18 @@ describe('CronSchedule and the expressions of other schedulers', () => {
   });
 
   it.each([
-    ['0 0 12 ? * 2', 'UTC', 'in Quartz and AWS it is Sunday'],
-    ['0 0 */2 * 1', 'UTC', 'its day or its weekday'],
-    ['0 0 13 * 0-6', 'UTC', 'its day or its weekday'],
+    ['0 0 12 ? * 2', 'UTC', 'Sunday in Quartz and AWS'],
+    ['0 0 */2 * 1', 'UTC', 'due if either matches'],
+    ['0 0 13 * 0-6', 'UTC', 'due if either matches'],
     ['0 2 * * *', 'BST', 'is read as Asia/Dhaka'],
-  ])('warns that "%s" in %s is ambiguous', async (expression, timeZone, warning) => {
-    expect((await parse(expression, timeZone)).listAmbiguities()).toEqual([expect.stringContaining(warning)]);
+  ])('rejects "%s" in %s as ambiguous', async (expression, timeZone, reason) => {
+    const schedule = await parse(expression, timeZone);
+    expect(() => schedule.assertUnambiguous(schedule, 'Jobs.run')).toThrow(reason);
+  });
+
+  it.each(['UTC', 'GMT', 'CET', 'EET', 'WET'])('accepts the time zone %s', async (timeZone) => {
+    const schedule = await parse('0 2 * * *', timeZone);
+    expect(() => schedule.assertUnambiguous(schedule, 'Jobs.run')).not.toThrow();
   });
 });
 
@@ -97,6 +104,8 @@ describe('CronSchedule and daylight saving time', () => {
     ['fires several skipped times once', '0,30 2 * * *', '2027-03-28', ['01:00']],
     ['fires a repeated time once', '30 2 * * *', '2027-10-31', ['00:30']],
     ['fires each of several repeated times once', '0,30 2 * * *', '2027-10-31', ['00:00', '00:30']],
+    ['skips a missing hour of a range with a step', '0 2-22/4 * * *', '2027-03-28', []],
+    ['repeats a repeated hour of a range with a step', '0 2-22/4 * * *', '2027-10-31', ['00:00', '01:00']],
     ['keeps the pace of a step in spring', '*/30 * * * *', '2027-03-28', ['00:00', '00:30', '01:00', '01:30']],
     ['keeps the pace of a step in autumn', '*/30 * * * *', '2027-10-31', ['00:00', '00:30', '01:00', '01:30']],
   ])('%s', async (_title, expression, date, utcTimes) => {
