@@ -85,7 +85,7 @@ const explainedElsewhere = {
   publishOnly:
     '[Subscribes no handlers](setup.md#the-start), although the app has some. The server opens no session, and health ignores it.',
   'inbox.consumer': 'The name under which ids are recorded: 1 to 200 characters.',
-  'stream.replicas': 'The [number of servers](../operations/jetstream.md#durability) that store each stream.',
+  'stream.replicas': 'The [number of servers](../operations/jetstream.md#durability) that store each new stream.',
   'stream.maxAgeMs': 'How long an event is kept, by default forever.',
   'stream.maxMessages': 'Beyond this count, the oldest events are dropped.',
   'stream.maxBytes': 'Beyond this size, including headers, the oldest events are dropped.',

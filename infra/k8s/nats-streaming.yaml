@@ -59,6 +59,11 @@ spec:
             # 100 by default.
             - '-mc'
             - '500'
+            # No limits: by default, a channel drops its oldest events at a million events or 1 GB, handled or not.
+            - '-mm'
+            - '0'
+            - '-mb'
+            - '0'
           ports:
             - { name: client, containerPort: 4222 }
             - { name: monitoring, containerPort: 8222 }

@@ -29,6 +29,7 @@ metadata:
   labels: { app.kubernetes.io/name: orders, app.kubernetes.io/part-of: ticket-shop }
 data:
   NATS_URL: nats://nats-streaming:4222
+  NATS_MONITORING_URL: http://nats-streaming:8222
   NATS_CLUSTER_ID: ticketing
 ---
 apiVersion: apps/v1

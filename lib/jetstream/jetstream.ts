@@ -21,7 +21,7 @@ import { toStreamName } from '../drivers/jetstream/jetstream-streams.js';
  * @throws InvalidOptionError (STAN_INVALID_OPTION), naming the option
  * @example
  * ```ts
- * StanModule.forRoot({ service: 'orders', driver: jetstream({ stream: { replicas: 3 } }) });
+ * StanModule.forRoot({ service: 'orders', driver: jetstream({ stream: { maxAgeMs: 7 * 24 * 3_600_000 } }) });
  * ```
  * @publicApi
  */

@@ -6,7 +6,7 @@ import { Database } from '../database/database.js';
 import { DatabaseModule } from '../database/database.module.js';
 import { HealthModule } from '../service/health.module.js';
 import { MetricsModule } from '../service/metrics.module.js';
-import { readClientId, readReplicatedDriver } from '../service/service-environment.js';
+import { readClientId } from '../service/service-environment.js';
 import { TracingModule } from '../service/tracing.module.js';
 import { publishedBy } from '../shared/shop-events.js';
 import { ExpiryListener } from './expiry.listener.js';
@@ -44,7 +44,6 @@ import { TicketsListener } from './tickets.listener.js';
           deadLetter: { subject: 'orders:dead-letters' },
         },
         ...readClientId(),
-        ...readReplicatedDriver(),
       }),
     }),
     DatabaseModule.register('orders', ordersSchema),

@@ -1,6 +1,4 @@
-import type { StanDriverChoice } from 'nestjs-stan';
-import { jetstream } from 'nestjs-stan/jetstream';
-import { readDriver, readPort, readVariable, toWholeNumber } from './variables.js';
+import { readDriver, readPort, readVariable } from './variables.js';
 
 // The variables that the services read themselves. `StanModule` reads NATS_URL and the other settings of the broker.
 
@@ -29,15 +27,6 @@ export function readHttpAddress(defaultPort: number, env: NodeJS.ProcessEnv = pr
 export function readClientId(env: NodeJS.ProcessEnv = process.env): { clientId?: string } {
   const clientId = readVariable(env, 'NATS_CLIENT_ID');
   return clientId === undefined ? {} : { clientId };
-}
-
-/** On a JetStream cluster, `STREAM_REPLICAS=3` lets every stream survive the loss of one server. */
-export function readReplicatedDriver(env: NodeJS.ProcessEnv = process.env): { driver?: StanDriverChoice } {
-  const text = readVariable(env, 'STREAM_REPLICAS');
-  if (text === undefined || readDriver(env) !== 'jetstream') return {};
-  // `jetstream()` rejects an even number.
-  const replicas = toWholeNumber('STREAM_REPLICAS', text, 1, 5) as 1 | 3 | 5;
-  return { driver: jetstream({ stream: { replicas }, existing: 'update' }) };
 }
 
 /** `StanModule` reads `NATS_DRIVER`, but does not know the shop's alias `BROKER`. */

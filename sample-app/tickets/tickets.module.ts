@@ -6,7 +6,7 @@ import { Database } from '../database/database.js';
 import { DatabaseModule } from '../database/database.module.js';
 import { HealthModule } from '../service/health.module.js';
 import { MetricsModule } from '../service/metrics.module.js';
-import { readClientId, readReplicatedDriver } from '../service/service-environment.js';
+import { readClientId } from '../service/service-environment.js';
 import { TracingModule } from '../service/tracing.module.js';
 import { publishedBy } from '../shared/shop-events.js';
 import { OrdersListener } from './orders.listener.js';
@@ -39,7 +39,6 @@ import { TicketsService } from './tickets.service.js';
           deadLetter: { subject: 'tickets:dead-letters' },
         },
         ...readClientId(),
-        ...readReplicatedDriver(),
       }),
     }),
     DatabaseModule.register('tickets', ticketsSchema),

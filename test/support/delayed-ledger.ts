@@ -18,7 +18,8 @@ export const productionOptions = { stream: { replicas: 3 }, existing: 'update' }
 
 const patiently = { timeoutMs: 120_000, intervalMs: 100 };
 
-export function toBroker(nodes: readonly RealServer[], options = {}) {
+/** By default its streams get one replica, so that a test can raise them. */
+export function toBroker(nodes: readonly RealServer[], options: object = { stream: { replicas: 1 } }) {
   const url = nodes.map((node) => node.url).join(',');
   return { url, clusterId: 'none', driver: jetstream(options), cliEnv: { NATS_DRIVER: 'jetstream' } };
 }

@@ -9,4 +9,3 @@ data:
   NATS_DRIVER: jetstream
   NATS_URL: nats://nats-0.nats:4222,nats://nats-1.nats:4222,nats://nats-2.nats:4222
   NATS_MONITORING_URL: http://nats-0.nats:8222,http://nats-1.nats:8222,http://nats-2.nats:8222
-  STREAM_REPLICAS: '3'

@@ -1,4 +1,4 @@
-# Three JetStream servers, which survive the loss of one if the streams have three replicas. Clients list all three:
+# Three JetStream servers, which survive the loss of one. Clients list all three:
 #   nats://nats-0.nats:4222,nats://nats-1.nats:4222,nats://nats-2.nats:4222
 apiVersion: v1
 kind: ConfigMap

@@ -13,7 +13,7 @@ export class DeadLetterPublisher {
   private readonly ledger: PublishLedger;
 
   constructor(
-    driver: Driver,
+    private readonly driver: Driver,
     private readonly options: ResolvedPublishOptions,
   ) {
     this.ledger = new PublishLedger({ driver, options });
@@ -25,6 +25,7 @@ export class DeadLetterPublisher {
    */
   async store(subject: string, deadLetter: DeadLetter): Promise<void> {
     const encoded = encodeDeadLetter(deadLetter);
+    if (this.driver.reserveRoom !== undefined) await this.driver.reserveRoom(subject, encoded.length);
     if ((await this.storeIfFits(subject, encoded)) === undefined) return;
     const shortened = encodeDeadLetter({ ...deadLetter, error: shortDescription(deadLetter.error) });
     let rejection = await this.storeIfFits(subject, shortened);

@@ -46,6 +46,7 @@ import {
 import { JetStreamWire } from './connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage, NatsSubscription, VendorConnect } from './connection/vendor-internals.js';
 import { getProtocol } from './connection/vendor-internals.js';
+import { DeadLetterRoom } from './dead-letter-room.js';
 import { DelayedEvents } from './delayed/delayed-events.js';
 import { isForbidden, JetStreamApi, JetStreamApiError, parseJsonObject, unlessMissing } from './jetstream-api.js';
 import { JetStreamChannels } from './jetstream-channels.js';
@@ -65,6 +66,7 @@ import { GroupPresence } from './reading/group-presence.js';
 import { JetStreamSubscription } from './reading/jetstream-subscription.js';
 import { StreamIndex } from './reading/stream-index.js';
 import { advisories, transientProblemMs, ServerErrors } from './server-errors.js';
+import { StreamReplicas } from './stream-replicas.js';
 
 export const jetStreamBroker: BrokerNames = {
   broker: 'JetStream',
@@ -74,6 +76,13 @@ export const jetStreamBroker: BrokerNames = {
 
 export interface JetStreamDriverSetup extends DriverDependencies {
   readonly vendorConnect?: VendorConnect;
+}
+
+/** The fields of the server's INFO that show where JetStream runs. */
+interface ServerTopology {
+  readonly jetstream?: boolean;
+  readonly cluster?: string;
+  readonly domain?: string;
 }
 
 /**
@@ -107,6 +116,7 @@ export class JetStreamDriver implements Driver {
   private nameCount = 0;
   private ackInbox: NatsSubscription | undefined;
   private readonly groups = new Map<string, GroupPresence>();
+  private readonly deadLetterRooms = new Map<string, DeadLetterRoom>();
   private readonly advisorySubscriptions = new Map<string, NatsSubscription>();
 
   constructor(
@@ -128,7 +138,12 @@ export class JetStreamDriver implements Driver {
     const mappings = new SubjectMappings(() => this.flushedConnection(), `${this.inboxPrefix}.${this.id}.trace.`);
     const version = (): string => this.connection?.info?.version ?? '';
     const streamHost = { stopped: this.reconnector.stopped, version, onWarning };
-    const own = new OwnStreams(this.api, jetstream, streamHost);
+    const isStandalone = (): boolean => {
+      const { jetstream: hasJetStream, cluster, domain } = (this.connection?.info ?? {}) as ServerTopology;
+      return hasJetStream === true && cluster === undefined && (jetstream.domain ?? domain) === domain;
+    };
+    const replicas = new StreamReplicas(this.api, { ...streamHost, isStandalone });
+    const own = new OwnStreams(this.api, jetstream, replicas, streamHost);
     this.streams = new JetStreamStreams(this.api, jetstream, mappings, own, streamHost);
     this.later = new DelayedEvents(this.api, this.streams, jetstream, {
       reconnector: this.reconnector,
@@ -296,6 +311,14 @@ export class JetStreamDriver implements Driver {
     });
   }
 
+  reserveRoom(subject: string, bytes: number): Promise<void> {
+    const room =
+      this.deadLetterRooms.get(subject) ??
+      new DeadLetterRoom(subject, this.createFailFastApi(), this.jetstream.streams === 'create');
+    this.deadLetterRooms.set(subject, room);
+    return room.reserve(bytes);
+  }
+
   openDiscovery(subject: string, onMessage: (data: Uint8Array) => void): (data: Buffer, to?: string) => void {
     this.serverErrors.allow(subject);
     const callback = (error: Error | null, { data }: NatsMessage): void => {
@@ -364,12 +387,7 @@ export class JetStreamDriver implements Driver {
   }
 
   getWaitingStream(service: string): WaitingStream {
-    // A request that is buffered during a reconnect would hold up its event until it times out.
-    const getConnection = (): NatsConnection => {
-      if (!this.isUp) throw new NotConnectedError('ask the server');
-      return this.flushedConnection();
-    };
-    const api = new JetStreamApi(getConnection, this.options.connectTimeoutMs, this.jetstream.domain);
+    const api = this.createFailFastApi();
     return new JetStreamWaitingStream(service, api, this.jetstream, this.streams.own, this.requestWithRetry.bind(this));
   }
 
@@ -523,6 +541,15 @@ export class JetStreamDriver implements Driver {
     } catch {
       // The publishes themselves fail with the reason.
     }
+  }
+
+  /** A request that is buffered during a reconnect would hold up its event until it times out. */
+  private createFailFastApi(): JetStreamApi {
+    const getConnection = (): NatsConnection => {
+      if (!this.isUp) throw new NotConnectedError('ask the server');
+      return this.flushedConnection();
+    };
+    return new JetStreamApi(getConnection, this.options.connectTimeoutMs, this.jetstream.domain);
   }
 
   /** The connection, after flushing buffered commands so that a request does not overtake them. */

@@ -23,14 +23,14 @@ export interface ConsumerIdentity {
  */
 export class JetStreamStreamOptions {
   /**
-   * The number of servers that store each stream. If omitted in `stream`, the package's own streams get as many as the
-   * service's events have.
+   * The number of servers that store each new stream. If omitted in `stream`, the package's own streams get fewer when
+   * the cluster has no room for three.
    * Unit: servers; 1, 3 or 5, at most the size of the cluster. With 1, losing the server loses the stream.
    * Source: nats-server 2.15.2 server/stream.go (StreamMaxReplicas).
-   * @defaultValue 1
+   * @defaultValue 3 in a cluster, otherwise 1
    */
   @Expect('1, 3 or 5', (value) => value === 1 || value === 3 || value === 5)
-  readonly replicas?: 1 | 3 | 5 = 1;
+  readonly replicas?: 1 | 3 | 5 | undefined = undefined;
   /**
    * How long an event is kept. No limit if omitted. In `stream`, it does not apply to the package's own streams, such
    * as those for dead letters and delayed events.
@@ -50,7 +50,8 @@ export class JetStreamStreamOptions {
   @ExpectWholeNumber({ min: 1, max: Number.MAX_SAFE_INTEGER })
   readonly maxMessages?: number | undefined = undefined;
   /**
-   * The maximum size of a stream, including headers; the oldest events are dropped first. No limit if omitted.
+   * The maximum size of a stream, including headers; the oldest events are dropped first, but never a dead letter.
+   * No limit if omitted.
    * Unit: bytes, from 1.
    * Source: nats-server 2.15.2 server/stream.go (StreamConfig.MaxBytes).
    * @defaultValue undefined

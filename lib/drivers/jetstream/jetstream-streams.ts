@@ -6,6 +6,7 @@ import type { StreamChangeHost } from './change-stream.js';
 import { hasForeignSources } from './delayed/schedule.js';
 import { escapeName } from './escape-name.js';
 import { findDifferences, toWarning } from './existing-stream.js';
+import type { StreamDifference } from './existing-stream.js';
 import {
   configurationError,
   holds,
@@ -292,7 +293,9 @@ export class JetStreamStreams {
     const isDedicated = findDeclared(this.options, subject) === undefined && config.subjects?.join() === subject;
     const purpose = isDedicated ? (this.purposes.get(subject) ?? getPurpose(config)) : undefined;
     if (purpose !== undefined) return this.own.reconcile(purpose, config);
-    const raises = findDifferences(this.options, subject, config).filter(({ isRaise }) => isRaise);
+    const compare = (existing: StreamConfig): StreamDifference[] =>
+      this.own.replicas.omitUnsafeRaise(name, findDifferences(this.options, subject, existing));
+    const raises = compare(config).filter(({ isRaise }) => isRaise);
     let updated = config;
     let reason: string | undefined;
     if (this.options.existing === 'update' && raises.length > 0) {
@@ -303,7 +306,7 @@ export class JetStreamStreams {
         reason = errorText(error);
       }
     }
-    const remaining = findDifferences(this.options, subject, updated);
+    const remaining = compare(updated);
     if (remaining.length > 0) this.host.onWarning(toWarning(name, remaining, this.options, reason));
     this.own.onEventStream(updated);
     return updated;
@@ -331,10 +334,8 @@ export class JetStreamStreams {
     }
     try {
       const purpose = getPurpose(config);
-      if (purpose === undefined) {
-        await this.api.createStream(config);
-        this.own.onEventStream(config);
-      } else await this.own.reconcile(purpose, (await this.own.create(config)).config);
+      if (purpose === undefined) this.own.onEventStream((await this.own.replicas.create(config)).config);
+      else await this.own.reconcile(purpose, (await this.own.create(config)).config);
       this.compared.add(name);
     } catch (error) {
       const own = createSingleSubjectConfig(this.options, subject, this.purposes.get(subject));

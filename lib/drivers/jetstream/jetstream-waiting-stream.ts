@@ -209,7 +209,8 @@ export class JetStreamWaitingStream implements WaitingStream {
     const config = createOwnConfig('waiting', streamName(this.prefix), [`${this.prefix}.>`], settings);
     const add = `add ${JSON.stringify(config)}`;
     if (streams === 'require') throw configurationError("streams: 'require' creates no stream for it", add);
-    if (this.isOptional && (await takesLastRoom(this.api, config, settings.maxBytes))) {
+    const replicas = config.num_replicas ?? (await this.own.replicas.getDefault());
+    if (this.isOptional && (await takesLastRoom(this.api, { ...config, num_replicas: replicas }, settings.maxBytes))) {
       const reason = 'the account has room for only one more stream, which a published subject may need';
       throw configurationError(reason, `raise the account's limits, or ${add}`);
     }

@@ -32,10 +32,11 @@ const commonOptions = ['replicas', 'maxBytes', 'duplicateWindowMs'] as const;
 export const ownStreams: Readonly<Record<StreamPurpose, OwnStream>> = {
   deadLetters: {
     holds: 'dead letters',
-    required: {},
+    required: { discard: 'new' },
     options: commonOptions,
     loss: 'failed events cannot become dead letters, and stored ones cannot be replayed',
     expiry: 'older dead letters are deleted',
+    rejects: 'new dead letters',
   },
   control: {
     holds: 'pauses',
@@ -59,7 +60,7 @@ export const ownStreams: Readonly<Record<StreamPurpose, OwnStream>> = {
     required: {},
     options: commonOptions,
     small: { max_bytes: 4 * mebibyte },
-    loss: "a job's missed first run is not made up",
+    loss: 'a job without a stored event does not make up a missed run',
     expiry: 'older schedules are deleted',
   },
   waiting: {

@@ -9,12 +9,12 @@ import { changeStream } from './change-stream.js';
 import type { StreamChangeHost } from './change-stream.js';
 import { compareLimit, limits, toWarning } from './existing-stream.js';
 import type { StreamDifference } from './existing-stream.js';
-import { isAlreadyExists, JetStreamApiError } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from './jetstream-api.js';
 import type { JetStreamStreamOptions, ResolvedJetStreamOptions } from './jetstream-options.js';
 import { expiresEarly, ownStreams } from './own-stream-table.js';
 import type { StreamPurpose } from './own-stream-table.js';
 import { createOwnConfig } from './stream-config.js';
+import type { StreamReplicas } from './stream-replicas.js';
 
 /** Creates the package's own streams, and keeps existing ones as safe as {@link ownStreams} and the options demand. */
 export class OwnStreams {
@@ -25,6 +25,7 @@ export class OwnStreams {
   constructor(
     private readonly api: JetStreamApi,
     private readonly options: ResolvedJetStreamOptions,
+    readonly replicas: StreamReplicas,
     private readonly host: StreamChangeHost,
   ) {}
 
@@ -32,16 +33,10 @@ export class OwnStreams {
     if (!this.options.stream.given.includes('replicas')) this.eventReplicas = Math.max(this.eventReplicas, replicas);
   }
 
-  /** Gives the stream as many replicas as the events have, if the cluster and the account have room for them. */
-  async create(config: StreamConfig): Promise<StreamInfo> {
-    const { eventReplicas } = this;
-    try {
-      if (eventReplicas > (config.num_replicas ?? 1))
-        return await this.api.createStream({ ...config, num_replicas: eventReplicas });
-    } catch (error) {
-      if (!(error instanceof JetStreamApiError) || isAlreadyExists(error) || error.isTimeout) throw error;
-    }
-    return this.api.createStream(config);
+  /** Without the option `replicas`, the stream gets the default or as many as the events have, if there is room. */
+  create(config: StreamConfig): Promise<StreamInfo> {
+    if (config.num_replicas !== undefined) return this.api.createStream(config);
+    return this.replicas.createWithFallback(config, [this.eventReplicas, 1]);
   }
 
   /** Updates a stream as far as the options allow, and warns once of each remaining difference. Never rejects. */
@@ -51,7 +46,8 @@ export class OwnStreams {
     eventReplicas = this.eventReplicas,
   ): Promise<StreamConfig> {
     const { options } = this;
-    const compare = (config: StreamConfig): OwnDifference[] => findDifferences(options, purpose, config, eventReplicas);
+    const compare = (config: StreamConfig): OwnDifference[] =>
+      this.replicas.omitUnsafeRaise(config.name, findDifferences(options, purpose, config, eventReplicas));
     const mayApply = ({ isRepair }: OwnDifference): boolean =>
       options.existing === 'update' || (isRepair && options.streams === 'create');
     const failures = new Map<string, string>();

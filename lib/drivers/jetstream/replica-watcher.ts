@@ -4,7 +4,7 @@ import { isForbidden } from './jetstream-api.js';
 import type { JetStreamApi, StreamInfo } from './jetstream-api.js';
 
 /** What is known of a stream. If an update has timed out, that is only its config. */
-export type StreamSnapshot = Pick<StreamInfo, 'config' | 'cluster'> & Partial<Pick<StreamInfo, 'state'>>;
+export type StreamSnapshot = Pick<StreamInfo, 'config' | 'cluster'>;
 
 /** While the caller of an update waits. A large stream takes longer to copy, and its first publish must not time out. */
 export const foreground = { pollIntervalMs: 100, maxWaitMs: 5_000 };
@@ -20,8 +20,6 @@ export class ReplicaWatcher {
   phase: 'waiting' | 'ready' | 'leaderReplaced' = 'waiting';
   /** From the latest poll, or else from the update. */
   stream: StreamSnapshot;
-  /** The stream's last sequence, as a leader has last reported it after the update. */
-  lastSequence: number | undefined;
   /** The error of the latest request. */
   failure: unknown;
   private firstLeader: string | undefined;
@@ -79,11 +77,8 @@ export class ReplicaWatcher {
       this.failure = error;
       return false;
     }
-    const { config, cluster, state } = this.stream;
-    const leader = cluster?.leader;
+    const leader = this.stream.cluster?.leader;
     this.firstLeader ??= leader;
-    // During an election, an empty replica may reply.
-    if (leader !== undefined && config.num_replicas === replicas) this.lastSequence = state?.last_seq ?? 0;
     if (!hasCurrentReplicas(this.stream, replicas)) return false;
     if (this.phase === 'waiting') this.phase = leader === this.firstLeader ? 'ready' : 'leaderReplaced';
     return true;

@@ -1,12 +1,7 @@
 // @module-tag slow
 import { describe, expect, it } from 'vitest';
 import { readShopOptions } from '../../../sample-app/playground/shop/shop-options.js';
-import {
-  readClientId,
-  readDatabaseUrl,
-  readHttpAddress,
-  readReplicatedDriver,
-} from '../../../sample-app/service/service-environment.js';
+import { readClientId, readDatabaseUrl, readHttpAddress } from '../../../sample-app/service/service-environment.js';
 
 describe("the sample's environment variables", () => {
   const databaseUrl = 'postgres://shop@db/orders';
@@ -29,13 +24,6 @@ describe("the sample's environment variables", () => {
   it("are rejected with the variable's name if invalid", () => {
     expect(() => readDatabaseUrl('orders', { DATABASE_URL: ' ' })).toThrow('DATABASE_URL is missing');
     expect(() => readHttpAddress(3_002, { PORT: '0x10' })).toThrow('PORT must be');
-  });
-
-  it('STREAM_REPLICAS configures the driver only on JetStream, and must be odd', () => {
-    const read = (NATS_DRIVER, STREAM_REPLICAS) => readReplicatedDriver({ NATS_DRIVER, STREAM_REPLICAS });
-    expect(read('jetstream', '3')).toHaveProperty('driver');
-    expect([read('jetstream', ''), read('stan', '3')]).toEqual([{}, {}]);
-    expect(() => read('jetstream', '2')).toThrow('replicas');
   });
 
   it.each([

@@ -22,11 +22,3 @@ export function mayMisdirectTraces(server: string): boolean {
 export function mayLoseEventsInScaleUp(server: string): boolean {
   return isOlder(server, [2, 15]);
 }
-
-/**
- * Whether the first leader of a stream that had one replica neither restarts its sources nor retries the schedules that
- * fired during the change. Source: nats-server 2.14.4 and 2.15.2 server/stream.go (skipTeardown).
- */
-export function mayStallAfterScaleUp(server: string): boolean {
-  return !isOlder(server, [2, 14]) && !/^2\.14\.[0-3]\b/.test(server);
-}

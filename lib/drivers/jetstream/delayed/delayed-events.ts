@@ -200,7 +200,11 @@ export class DelayedEvents {
       this.removeRoutes(subject);
       throw new JetStreamApiError(`the stream "${targetName}" was deleted, or has lost the subject`, 503);
     }
-    let later = await ensureScheduleStream(this.api, this.options, subject, target.config);
+    let later = await ensureScheduleStream(this.api, this.options, subject, target.config, (config) =>
+      this.options.stream.replicas === undefined
+        ? this.streams.own.replicas.createWithFallback(config, [config.num_replicas ?? 1])
+        : this.api.createStream(config),
+    );
     const { pattern, transformBytes } = await this.connect(later, target, subject);
     const { name, max_bytes: maxBytes = -1, max_msgs: maxMessages = -1 } = later.config;
     // `connect` has purged what was delivered.

@@ -23,6 +23,7 @@ export async function ensureScheduleStream(
   options: ResolvedJetStreamOptions,
   subject: string,
   target: StreamConfig,
+  createStream: CreateStream,
 ): Promise<StreamInfo> {
   const subjects = [`${schedulePrefix}.>`, `${duePrefix}.>`];
   // A stream with schedules cannot have `discard: new`, so it gets a `max_bytes` only if the account requires one.
@@ -44,16 +45,18 @@ export async function ensureScheduleStream(
     );
   }
   try {
-    return await create(api, config);
+    return await create(api, config, createStream);
   } catch (error) {
     if (!(error instanceof JetStreamApiError) || error.errorCode !== maxBytesRequired) throw error;
-    return create(api, { ...config, max_bytes: options.stream.maxBytes ?? target.max_bytes ?? -1 });
+    return create(api, { ...config, max_bytes: options.stream.maxBytes ?? target.max_bytes ?? -1 }, createStream);
   }
 }
 
-async function create(api: JetStreamApi, config: StreamConfig): Promise<StreamInfo> {
+type CreateStream = (config: StreamConfig) => Promise<StreamInfo>;
+
+async function create(api: JetStreamApi, config: StreamConfig, createStream: CreateStream): Promise<StreamInfo> {
   try {
-    const created = await api.createStream(config);
+    const created = await createStream(config);
     if (created.config.allow_msg_schedules === true) return created;
   } catch (error) {
     if (!isAlreadyExists(error)) throw error;

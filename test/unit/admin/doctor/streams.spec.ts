@@ -58,7 +58,7 @@ it('advises 2.15 before more replicas, and a step-down only for a stream with de
   const texts = found.flatMap(({ remedy, advice = '' }) => [remedy, advice]);
   expect(texts.map((text) => /step-down b|a new leader/.test(text))).toEqual([false, false, true, true]);
   for (const text of [...texts, find('away', { unavailable: ['the stream "a"'] })[0]?.remedy])
-    expect(text).toContain('before 2.15, first upgrade or stop the publishers');
+    expect(text).toContain('before 2.15, first upgrade all servers');
 });
 
 it('advises neither a limit on an own stream nor a restart before the repair, when storage is full', () => {

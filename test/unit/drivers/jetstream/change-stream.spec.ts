@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
 import { changeStream } from '../../../../lib/drivers/jetstream/change-stream.js';
 import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
 import { FakeClock } from '../../../support/fake-clock.js';
@@ -7,38 +7,32 @@ const follower = { current: true };
 const ready = { leader: 'a', replicas: [follower, follower] };
 const later = { subjects: ['_later.>', '_due.>'] };
 const receiving = { sources: [{ name: 'later', subject_transforms: [{ src: '_due.orders', dest: 'orders' }] }] };
-const idle = { messages: 100, last_seq: 100 };
 const advice = 'once its replicas are current, run "nats stream cluster step-down orders"';
 
 /**
  * Changes a stream with one replica, whose leader is "a". The server reports `server.cluster`, or fails if that is an
- * error. It rejects a step-down with `server.rejection`. The stream has `stored` before the update, which cannot be read
- * if that is an error, and `server.state` afterwards.
+ * error. It rejects a step-down with `server.rejection`.
  */
 function change(
   changes: object,
   cluster: object,
   existing = {},
-  { version = '2.15.2', updateError = undefined as Error | undefined, stored = idle, state = idle } = {},
+  { updateError = undefined as Error | undefined } = {},
 ) {
   const before = { name: 'orders', num_replicas: 1, ...existing };
   const config = { ...before, ...changes };
-  const server = { config, cluster, state, rejection: undefined as Error | undefined, infoCount: 0 };
-  let isUpdated = false;
+  const server = { config, cluster, rejection: undefined as Error | undefined, infoCount: 0 };
   const [results, requests, warnings]: unknown[][] = [[], [], []];
   const api = {
     withTimeout: () => api,
     updateStream: async () => {
-      isUpdated = true;
       if (updateError) throw updateError;
-      return { config, cluster: { leader: 'a' }, state: server.state };
+      return { config, cluster: { leader: 'a' } };
     },
     streamInfo: async () => {
       server.infoCount += 1;
-      if (!isUpdated && stored instanceof Error) throw stored;
-      if (!isUpdated) return { config: before, cluster: { leader: 'a' }, state: stored };
       if (server.cluster instanceof Error) throw server.cluster;
-      return { config: server.config, cluster: server.cluster, state: server.state };
+      return { config: server.config, cluster: server.cluster };
     },
     request: async (subject) => {
       requests.push(subject);
@@ -48,7 +42,7 @@ function change(
   const [clock, driver] = [new FakeClock(), new AbortController()];
   const host = {
     stopped: driver.signal,
-    version: () => version,
+    version: () => '2.15.2',
     onWarning: ({ message }) => void warnings.push(message),
   };
   void changeStream(api as never, before, changes, host, clock).then(
@@ -186,98 +180,4 @@ it('rejects after five seconds if the server has not applied an update that time
   server.config = { ...server.config, num_replicas: 1 };
   await advance(5_000);
   expect([results, requests]).toEqual([[updateError], []]);
-});
-
-it.each(['2.14.4', '2.14.12'])('only logs the command on %s, whose new replicas may lack events', async (version) => {
-  const { advance, requests, warnings } = change({ num_replicas: 3 }, ready, later, { version });
-  await advance(0);
-  expect([requests, warnings]).toEqual([[], [expect.stringMatching(/first check .*--replicas=1.*step-down orders"$/)]]);
-});
-
-it.each(['2.12.7', '2.14.3'])('keeps the first leader on %s, where it does not stall', async (version) => {
-  const { advance, requests, results, warnings } = change({ num_replicas: 3 }, ready, later, { version });
-  await advance(0);
-  expect([results.length, requests, warnings]).toEqual([1, [], []]);
-});
-
-describe('the warning that new replicas may lack older events', () => {
-  const warning = expect.stringContaining('the new replicas of the stream "orders" may lack its older events');
-  const state = { messages: 101, last_seq: 101 };
-  const busy = { version: '2.14.5', state };
-
-  it.each(['2.10.29', '2.12.15', '2.14.11'])('names the check and the repair on %s', async (version) => {
-    const { advance, results, config, warnings } = change({ num_replicas: 5 }, ready, {}, { version, state });
-    await advance(3_600_000);
-    expect([results, warnings]).toEqual([[config], [warning]]);
-    expect(warnings[0]).toMatch(/first_seq.*stop the publishers.*"a" is the leader.*--replicas=1".*--replicas=5"$/);
-    expect(warnings[0]).toMatch(/first_ts.*repeat.*--replicas=1".*wait until "nats stream info orders".*--replicas=5"/);
-  });
-
-  it.each([
-    ['no event arrives', ready, { ...busy, state: idle }],
-    ['the stream was empty', ready, { ...busy, stored: { ...idle, messages: 0 } }],
-    ['the stream cannot be read afterwards', new Error('timeout'), { ...busy, state: idle }],
-    ['only an empty replica replies', {}, { ...busy, state: { messages: 0, last_seq: 0 } }],
-  ])('is not logged if %s', async (_, cluster, options) => {
-    const { advance, results, config, warnings } = change({ num_replicas: 3 }, cluster, {}, options);
-    await advance(3_600_000);
-    expect([results, warnings]).toEqual([[config], []]);
-  });
-
-  it.each([
-    ['is logged', 'the first read fails', {}, { stored: new Error('timeout') }],
-    ['is logged', 'the update times out', {}, { updateError }],
-    ['is logged', 'the stream is at its limit of events', {}, {}],
-    ['is not logged', 'the server runs 2.15', {}, { version: '2.15.0' }],
-    ['is not logged', 'the stream had two replicas', { num_replicas: 2 }, {}],
-  ])('%s if an event arrives during the copy and %s', async (result, _, existing, options) => {
-    const { advance, server, warnings } = change({ num_replicas: 3 }, {}, existing, { version: '2.14.5', ...options });
-    await advance(1_000);
-    Object.assign(server, { cluster: ready, state: { messages: 100, last_seq: 101 } });
-    await advance(100);
-    expect(warnings).toEqual(result === 'is logged' ? [warning] : []);
-  });
-
-  it('is logged if an empty replica becomes the leader of an idle stream', async () => {
-    const empty = { version: '2.10.29', state: { messages: 0, last_seq: 0 } };
-    const { advance, warnings } = change({ num_replicas: 3 }, { ...ready, leader: 'b' }, {}, empty);
-    await advance(0);
-    expect(warnings).toEqual([expect.stringContaining('its last sequence went from 100 to 0')]);
-  });
-
-  it('is logged after a slow election, without holding up the caller', async () => {
-    const { advance, server, results, warnings } = change({ num_replicas: 3 }, {}, {}, { version: '2.10.29' });
-    await advance(9_000);
-    expect([results.length, warnings]).toEqual([1, []]);
-    Object.assign(server, { cluster: ready, state });
-    await advance(1_000);
-    expect(warnings).toEqual([warning]);
-  });
-
-  it('is logged if the stream stops replying after an event has arrived', async () => {
-    const { advance, server, warnings } = change({ num_replicas: 3 }, { leader: 'a' }, {}, busy);
-    await advance(0);
-    server.cluster = new Error('timeout');
-    await advance(5_000);
-    expect(warnings).toEqual([warning]);
-  });
-
-  it('is not logged if the server has not applied an update that timed out', async () => {
-    const { advance, server, warnings } = change({ num_replicas: 3 }, { leader: 'a' }, {}, { ...busy, updateError });
-    server.config = { ...server.config, num_replicas: 1 };
-    await advance(3_600_000);
-    expect(warnings).toEqual([]);
-  });
-
-  it('precedes the advice to step down the stream of delayed events', async () => {
-    const { advance, warnings } = change({ num_replicas: 3 }, ready, later, busy);
-    await advance(0);
-    expect(warnings).toEqual([warning, expect.stringContaining(advice)]);
-  });
-
-  it('names the old leader if another server has taken over', async () => {
-    const { advance, warnings } = change({ num_replicas: 3 }, { ...ready, leader: 'b' }, later, busy);
-    await advance(0);
-    expect(warnings).toEqual([expect.stringContaining('make sure that "a" is the leader')]);
-  });
 });

@@ -14,13 +14,13 @@ it.each([
   ['receives', receiving],
 ])('advises 2.15, and then a step-down, for a stream with one replica that %s delayed events', (_, existing) => {
   expect(warn('replicas', { num_replicas: 3 }, { ...existing, num_replicas: 1 })).toMatch(
-    /before 2\.15, first upgrade or stop the publishers.*step-down orders"$/,
+    /before 2\.15, first upgrade all servers.*step-down orders"$/,
   );
 });
 
 it('advises 2.15, but no step-down, for a stream with one replica and no delayed events', () => {
   const message = warn('replicas', { num_replicas: 3 }, { num_replicas: 1 });
-  expect(message).toContain('before 2.15, first upgrade or stop the publishers');
+  expect(message).toContain('before 2.15, first upgrade all servers');
   expect(message).not.toContain('step-down');
 });
 

@@ -19,6 +19,7 @@ async function open(findStream: () => unknown, readAccount: () => unknown): Prom
       isCreated = true;
       return stream;
     },
+    replicas: { getDefault: () => 1 },
     reconcile: (_purpose, config) => config,
   };
   const options = { streams: 'create', streamName: () => 'waiting', stream: {} };
