@@ -24,7 +24,7 @@ interface ForgetOptions extends ConnectionFlags {
 export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Removes the durables of a stopped service, to retire it or to rebuild its read model.';
   const program = addConnectionFlags(createProgram('forget', description, io), io)
-    .argument('<service>', "a service or a group; 'orders/*' includes the handlers that have their own queue group")
+    .argument('<service>', "a service or a group; for a service with several groups, 'orders/*' or orders/receipts")
     .option('--channel <name>', 'remove only the durables on this channel', toHandledSubject)
     .option(
       '--durable <name>',

@@ -43,13 +43,13 @@ export async function checkStoreAdmin(store: StanEventStore, stores = [store]): 
     warnings: [],
   });
   expect(await admin.parked.retry(entity)).toMatchObject({ done: 2 });
-  await expect(admin.parked.skip({ ...entity, upTo: 2, ifParked: 'reject' })).rejects.toMatchObject({
+  await expect(admin.parked.skip({ ...entity, upTo: 2 })).rejects.toMatchObject({
     code: 'STAN_REJECTED',
     message: expect.stringContaining('version 2 of ticket a has arrived and is parked'),
   });
   expect((await admin.parked.list()).items).toMatchObject([gap]);
   expect(await admin.parked.skip({ ...entity, upTo: 0, ifParked: 'reject' })).toMatchObject({ done: 1, warnings: [] });
-  expect(await admin.parked.skip({ ...entity, upTo: 2 })).toMatchObject({
+  expect(await admin.parked.skip({ ...entity, upTo: 2, ifParked: 'delete' })).toMatchObject({
     done: 2,
     warnings: ['deleted the parked event with version 2 of ticket a'],
   });

@@ -250,7 +250,10 @@ export interface StanAdminDeadLetters {
   exportEntry(
     query: DeadLetterQueueQuery & { readonly sequence: number; readonly withState?: boolean | undefined },
   ): Promise<StoredDeadLetter>;
-  /** Sends dead letters back in order. An interrupted replay may send some twice when repeated, but loses none. */
+  /**
+   * Sends dead letters back in order. An interrupted replay may send some twice when repeated, but loses none. Entries
+   * whose queue group is gone stay open with a warning; if no others are selected, the call rejects.
+   */
   replay(request: DeadLetterReplayRequest): Promise<DeadLetterActionResult>;
   /**
    * The outcome of the `last` replays to a handler. Pass the `done` of `replay()` and its selection, without which

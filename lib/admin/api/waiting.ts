@@ -137,8 +137,8 @@ export interface StanAdminParked {
   /** Retries the failed parked events of an entity now. */
   retry(request: ParkedRequest): Promise<ActionResult>;
   /**
-   * Records the versions up to `upTo` as applied, so that later ones run. `done` counts the versions. Parked events of
-   * these versions are deleted with a warning; with `ifParked: 'reject'` the call rejects instead, and changes nothing.
+   * Records the versions up to `upTo` as applied, so that later ones run. `done` counts the versions. If one of them
+   * is parked, the call rejects and changes nothing; with `ifParked: 'delete'`, such events are deleted with a warning.
    */
   skip(
     request: ParkedRequest & { readonly upTo: number; readonly ifParked?: 'delete' | 'reject' | undefined },

@@ -169,7 +169,10 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
       remaining += result.remaining;
       warnings.push(...result.warnings);
     }
-    return { done: steps.length, remaining, steps, warnings };
+    const refusals = parts.flatMap(({ queue }) => queue.refusals);
+    if (refusals.length > 0 && steps.length + remaining === 0)
+      throw new AdminError('STAN_REJECTED', refusals.join('; '));
+    return { done: steps.length, remaining, steps, warnings: [...warnings, ...refusals] };
   }
 
   private async resolve(

@@ -65,8 +65,7 @@ export function checkMissingVersions({ parked = [] }: Snapshot): Observation[] {
   return oldestPerStream(parked.filter(({ version, expected }) => version > expected)).map(
     ([{ consumer, subject, stream, key, expected, version, parked: count, ageMs }, others]) => {
       const upTo = version - 1;
-      // A version in the gap may arrive and be parked before the operator runs this.
-      const skip = { service: consumer, stream, key, upTo, ifParked: 'reject' };
+      const skip = { service: consumer, stream, key, upTo };
       const [versions, has, it] =
         expected === upTo ? [`version ${upTo}`, 'has', 'it'] : [`versions ${expected} to ${upTo}`, 'have', 'them'];
       return {

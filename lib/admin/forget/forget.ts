@@ -1,12 +1,11 @@
-import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { ForgetRequest, ForgetResult } from '../api/forget.js';
-import { listGroupNames } from '../shared/service-directory.js';
 import type { AdminContext } from '../shared/context.js';
 import { deleteRecords, dropDeadLetterRequests, removeDurables } from './delete.js';
 import {
   assertNotPaused,
   assertOffline,
+  assertOneMeaning,
   assertRecordsUnused,
   assertShown,
   assertValidRequest,
@@ -20,6 +19,7 @@ import type { Selection, Wanted } from './select.js';
 export async function forget(context: AdminContext, request: ForgetRequest): Promise<ForgetResult> {
   assertValidRequest(context, request);
   const wanted = await resolveRequest(context, request);
+  assertOneMeaning(wanted);
   let plan = await planRemoval(context, wanted);
   if (request.confirm !== undefined) {
     const shown = plan;
@@ -66,20 +66,11 @@ async function planRemoval(context: AdminContext, wanted: Wanted): Promise<Remov
 }
 
 function toResult(wanted: Wanted, plan: RemovalPlan): ForgetResult {
-  const warnings = [...plan.warnings, ...describeKeptGroups(wanted)];
+  const { warnings } = plan;
   return {
     durables: plan.durables.map(({ subject, durableName = '', total }) => ({ subject, durableName, total })),
     keptReplays: plan.keptReplays.map(({ subject }) => subject),
     records: wanted.records,
     ...(warnings.length > 0 && { warnings }),
   };
-}
-
-function describeKeptGroups({ service, durable, target }: Wanted): string[] {
-  if (target.service !== service || durable !== undefined) return [];
-  const kept = target.others.filter(
-    (other) => other.isAbsent !== true && other.isBroadcast !== true && replayedSubject(other.subject) === undefined,
-  );
-  if (kept.length === 0) return [];
-  return [`the durables of ${listGroupNames(kept)} are kept; "${service}/*" names all groups of the service`];
 }

@@ -1,3 +1,4 @@
+import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { listed } from '../../core/errors/describe.js';
 import { formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
@@ -30,6 +31,21 @@ export function assertValidRequest({ stores }: AdminContext, request: ForgetRequ
       'STAN_REJECTED',
       '"records" deletes the records of the whole service, so it needs the option "stores" and cannot be combined with "subject" or "durable"',
     );
+}
+
+/** A service's own name is also that of its main group, and neither meaning is safe to guess: both delete positions. */
+export function assertOneMeaning({ service, durable, target }: Wanted): void {
+  if (target.service !== service || durable !== undefined) return;
+  const others = target.others.filter(
+    (other) => other.isAbsent !== true && other.isBroadcast !== true && replayedSubject(other.subject) === undefined,
+  );
+  if (others.length === 0) return;
+  const groups = new Set([service, ...others.map(({ group }) => group).sort()]);
+  throw new AdminError(
+    'STAN_REJECTED',
+    `"${service}" has several groups: name all of them with '${service}/*', or one of ` +
+      `${listed([...groups].map((group) => `"${service}/${group}"`))}; nothing was changed`,
+  );
 }
 
 export function nothingToForget(

@@ -78,6 +78,14 @@ export class ServiceDirectory {
     return [...new Set([service, ...this.claims.filter((claim) => claim.service === service).map(getGroup)])].sort();
   }
 
+  /** The groups that have read a subject, and that no service's record lists as a current reader of it. */
+  listFormerGroups(subject: string): string[] {
+    const findGroups = (source: Claim['source']): string[] =>
+      this.all.filter((claim) => claim.subject === subject && claim.source === source).map(getGroup);
+    const current = findGroups('record');
+    return [...new Set(findGroups('former-record'))].filter((group) => !current.includes(group)).sort();
+  }
+
   /** The subscriptions that a filter selects. */
   list(name: string): Claim[] {
     return this.claims.filter(({ group, subject }) => this.matches(name, group, subject));

@@ -40,14 +40,14 @@ export class Parked implements Api.StanAdminParked {
   async skip(request: Parameters<Api.StanAdminParked['skip']>[0]): Promise<ActionResult> {
     const rules = { ...entityRules, upTo: is.required(is.wholeNumber(0)), ifParked: is.oneOf('delete', 'reject') };
     is.assertRequest('parked.skip', request, rules, itemKeys);
-    const { stream, key, upTo, ifParked = 'delete' } = request;
+    const { stream, key, upTo, ifParked = 'reject' } = request;
     const { store, entity, expected, version } = await this.find(request);
     const name = `version ${version} of ${stream} ${key}`;
     if (version <= upTo && ifParked === 'reject')
       throw new AdminError(
         'STAN_REJECTED',
         `${name} has arrived and is parked, so skipping up to ${upTo} would delete it: list the parked events again to see the ` +
-          'versions that are still missing; nothing was changed',
+          "versions that are still missing, or pass ifParked: 'delete'; nothing was changed",
       );
     await store.write((admin) => admin.skipVersions(entity, upTo));
     const others = version < upTo ? `, and any other up to version ${upTo}` : '';

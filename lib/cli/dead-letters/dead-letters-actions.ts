@@ -38,7 +38,8 @@ export interface SettleOptions extends CommonOptions {
 }
 
 export interface ReplayOptions extends SettleOptions {
-  readonly handler?: boolean;
+  /** Republishes the events for every service, instead of sending each to the handler that failed. */
+  readonly toSubject?: boolean;
   /** Opens the payload in an editor first. */
   readonly edit?: boolean;
   /** An AsyncAPI document that the edited payload must match. */
@@ -104,7 +105,7 @@ export async function replayDeadLetters(
   options: ReplayOptions,
   io: CliIo,
 ): Promise<number | undefined> {
-  const { handler = false, edit: isEdited = false, dryRun = false } = options;
+  const { toSubject = false, edit: isEdited = false, dryRun = false } = options;
   if (options.contract !== undefined && !isEdited)
     throw new UsageError('--contract needs --edit, because it checks only an edited payload');
   if (isEdited && (sequences.length !== 1 || dryRun))
@@ -121,10 +122,10 @@ export async function replayDeadLetters(
   };
   let summary = '';
   const exitCode = await settle(sequences, options, io, async ({ deadLetters }, request) => {
-    const target = handler ? 'handler' : 'subject';
+    const target = toSubject ? 'subject' : 'handler';
     const result = await deadLetters.replay({ ...request, target, ...(isEdited && { edit }) });
     if (result.done === 0) return result;
-    if (!handler) summary = `${dryRun ? 'would be sent' : 'sent'} ${toEveryService}`;
+    if (toSubject) summary = `${dryRun ? 'would be sent' : 'sent'} to every service that reads the subject`;
     else if (!dryRun && !isUnmonitored(options)) summary = await waitForOutcome(deadLetters, request, result);
     return result;
   }).catch((cause: unknown) => {
@@ -137,7 +138,6 @@ export async function replayDeadLetters(
   return exitCode;
 }
 
-const toEveryService = 'to every service that reads the subject; --handler sends only to the handler that failed';
 const outcomeWaitMs = 2_000;
 
 /** The replay has succeeded, whether or not its outcome can be read. */

@@ -1,3 +1,4 @@
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import type { CliIo } from '../shared/cli-io.js';
 import { addConnectionFlags } from '../shared/connection.js';
@@ -40,10 +41,9 @@ function addReading(program: Command, io: CliIo): void {
 
 function addSettling(program: Command, io: CliIo): void {
   const replay = withSelection(withConnection(program.command('replay'), io))
-    .description(
-      'republish dead letters to their subject, for every service; with --handler, only the handler that failed runs',
-    )
-    .option('--handler', 'replay only to the handler that failed')
+    .description('send dead letters back to the handlers that failed')
+    .option('--handler', 'replay only to the handler that failed; this is the default')
+    .addOption(new Option('--to-subject', 'republish to the subject instead, for every service').conflicts('handler'))
     .option('--edit', 'open a single payload in $EDITOR first; the dead letter keeps the original')
     .option('--contract <file>', 'an AsyncAPI document, as JSON or YAML, that the edited payload must match');
   onRun(replay, (sequences: number[], options: ReplayOptions) => replayDeadLetters(sequences, options, io));

@@ -39,6 +39,8 @@ function checkTogether(settings: ServerSettings): void {
   const { store, directory, user, password, token } = settings;
   if (settings.showHelp || settings.showVersion) return;
   if (store === 'FILE' && directory === undefined) throw new UsageError('-st FILE needs --dir <directory>');
+  if (store !== 'FILE' && directory !== undefined)
+    throw new UsageError('--dir needs -st FILE, or the events are kept only in memory');
   if (password !== undefined && user === undefined) throw new UsageError('--pass needs --user <name>');
   if (user !== undefined && password === undefined) throw new UsageError('--user needs --pass <password>');
   if (user !== undefined && token !== undefined) throw new UsageError('give either --user and --pass, or --auth');

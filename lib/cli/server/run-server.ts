@@ -62,12 +62,12 @@ function openLog({ logFile }: ServerSettings, io: CliIo): LogFile | undefined {
 }
 
 async function brokerOptions(settings: ServerSettings, io: CliIo): Promise<StanBrokerOptions> {
-  const { store, directory, user, password, token } = settings;
+  const { directory, user, password, token } = settings;
   return {
     ...pick(settings, brokerFlags),
     limits: pick(settings, limitFlags),
     logger: streamLogger(io, settings.debug),
-    ...(store === 'FILE' && directory !== undefined ? { store: await fileStore(directory) } : {}),
+    ...(directory === undefined ? {} : { store: await fileStore(directory) }),
     ...(user !== undefined && password !== undefined ? { auth: { user, pass: password } } : {}),
     ...(token === undefined ? {} : { auth: { token } }),
   };

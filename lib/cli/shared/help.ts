@@ -44,7 +44,7 @@ const examples = [
   'forget mail --durable mail-old',
   'dead-letters list --service mail',
   'dead-letters show 3 --service mail',
-  'dead-letters replay --all --handler --service mail',
+  'dead-letters replay --all --service mail',
   'dead-letters drop 3 4 --service mail',
   'dead-letters add order.placed --sequence 17 --service mail',
   'outbox list --database postgres://localhost/orders',

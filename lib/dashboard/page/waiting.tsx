@@ -265,7 +265,7 @@ function createSkipAction({ service, stream, key, state, expected, version, park
     isDestructive: true,
     route: 'parked/skip',
     // A missing version may arrive while the dialog is open. It is then parked, or applied.
-    body: () => ({ service, stream, key, upTo, ...(state === 'missing' && { ifParked: 'reject' }) }),
+    body: () => ({ service, stream, key, upTo, ifParked: state === 'missing' ? 'reject' : 'delete' }),
     describeResult: (done) =>
       done === 0
         ? 'Nothing is left to skip.'

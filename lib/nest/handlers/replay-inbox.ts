@@ -139,7 +139,7 @@ export class ReplayInbox {
     if (another === undefined) return handler;
     throw new NonRetriableException(
       `service "${deadLetter.service}" has ${handlers.length} handlers ${whose}; give their classes different names, ` +
-        'or replay without --handler',
+        'or replay with --to-subject',
     );
   }
 

@@ -129,8 +129,16 @@ contractByGroup(
       await eventually(async () => expect(await deadLetters.outcome({ service, last })).toEqual(outcome), patiently);
 
       brokenBelow = 0;
-      const { err } = await runCommand(t.broker, 'dead-letters', 'replay', '--all', '--service', service);
-      expect(err).toMatch(/sent to every service .* --handler/);
+      const { err } = await runCommand(
+        t.broker,
+        'dead-letters',
+        'replay',
+        '--to-subject',
+        '--all',
+        '--service',
+        service,
+      );
+      expect(err).toMatch(/sent to every service/);
     });
 
     it('searches from the newest event, page by page', async () => {

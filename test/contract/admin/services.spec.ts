@@ -95,14 +95,41 @@ contract(
       expect(durables.map(({ subject }) => subject).sort()).toEqual([`${one.service}:dead.replay`, one.subject]);
     });
 
-    it('forgets only the default group, unless all groups are named', async () => {
+    it('forgets one group or all of them, but rejects the name of the service alone', async () => {
       const { service, group, app, admin } = await startOrders();
       await app.close();
-      const first = await eventually(() => admin.forget({ service }), patiently);
+      await expect(admin.forget({ service })).rejects.toThrow(`'${service}/*'`);
+      const first = await eventually(() => admin.forget({ service: `${service}/${service}` }), patiently);
       expect(new Set(first.durables.map(({ durableName }) => durableName))).toEqual(new Set([service]));
-      expect(first.warnings).toEqual([expect.stringContaining(`${service}/${group}`)]);
       const second = await admin.forget({ service: `${service}/*` });
       expect(new Set(second.durables.map(({ durableName }) => durableName))).toEqual(new Set([group]));
+    });
+
+    it('keeps the dead letter of a group that is gone open, and replays it once the group runs elsewhere', async () => {
+      let isFixed = false;
+      const { service, group, subject, app, start, admin, emit } = await startOrders({}, () => {
+        if (!isFixed) throw new NonRetriableException('no template');
+      });
+      const listOpen = async () => (await admin.deadLetters.list({ service })).items.map((item) => item.service);
+      await emit();
+      await eventually(async () => expect(await listOpen()).toHaveLength(2));
+      await app.close();
+      isFixed = true;
+      const startWithoutGroup = () =>
+        t.app({ controllers: [listenerFor(subject, {}, () => undefined)], server: { service } });
+      const without = await startWithoutGroup();
+
+      const reason = expect.stringContaining(`1 dead letter of "${group}"`);
+      const replay = () => admin.deadLetters.replay({ service, all: true });
+      expect(await replay()).toMatchObject({ done: 1, remaining: 0, warnings: [reason] });
+      await expect(replay()).rejects.toMatchObject({ code: 'STAN_REJECTED', message: reason });
+      expect(await listOpen()).toEqual([group]);
+
+      // The record follows the instance that has started last.
+      await without.close();
+      await start();
+      await startWithoutGroup();
+      expect(await replay()).toMatchObject({ done: 1, warnings: [] });
     });
 
     it("lists the dead letters in a group's own queue under its service", async () => {

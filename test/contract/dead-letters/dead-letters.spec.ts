@@ -112,9 +112,9 @@ contract('the dead-letters command', (t) => {
   });
 
   describe('replay', () => {
-    it('sends the original bytes to the original subject, in order, and marks them as done', async () => {
+    it('with --to-subject, sends the original bytes to the original subject, in order, and marks them as done', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 3);
-      const { exitCode, out } = await run(t, ['replay', '3', '1', '--subject', dead]);
+      const { exitCode, out } = await run(t, ['replay', '--to-subject', '3', '1', '--subject', dead]);
       expect(exitCode).toBe(0);
       expect(out).toBe(`dead letter 1 replayed to ${event} (8 bytes)\ndead letter 3 replayed to ${event} (8 bytes)\n`);
       expect(await readMessages(client, event, 2)).toEqual(['{"id":1}', '{"id":3}']);
@@ -128,15 +128,15 @@ contract('the dead-letters command', (t) => {
       const { dead, event, client } = await seedDeadLetters(t, 0);
       const bytes = Buffer.from([0, 255, 128]);
       await client.publish(dead, createDeadLetterBytes({ subject: event, payload: encodePayload(bytes) }));
-      await run(t, ['replay', '1', '--subject', dead]);
+      await run(t, ['replay', '--to-subject', '1', '--subject', dead]);
       const stored = await client.readAll(event, 1);
       expect(stored).toHaveLength(1);
       expect(stored[0]?.getRawData()).toEqual(bytes);
     });
 
-    it("with --handler, sends the whole dead letter to the service's replay subject and nothing to the event subject", async () => {
+    it("by default, sends the whole dead letter to the service's replay subject and nothing to the event subject", async () => {
       const { dead, event, client } = await seedDeadLetters(t, 1);
-      await run(t, ['replay', '--all', '--handler', '--subject', dead]);
+      await run(t, ['replay', '--all', '--subject', dead]);
       const [replayed] = await readMessages(client, replaySubject(dead), 1);
       expect(JSON.parse(replayed ?? '')).toMatchObject({
         subject: event,
@@ -150,7 +150,7 @@ contract('the dead-letters command', (t) => {
 
     it('with --dry-run, prints the plan and changes nothing', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 2);
-      const { out } = await run(t, ['replay', '--all', '--dry-run', '--subject', dead]);
+      const { out } = await run(t, ['replay', '--to-subject', '--all', '--dry-run', '--subject', dead]);
       expect(out).toContain(`dead letter 1 would be replayed to ${event}`);
       await client.publish(event, 'sentinel');
       expect(await readMessages(client, event, 1)).toEqual(['sentinel']);
@@ -162,8 +162,8 @@ contract('the dead-letters command', (t) => {
       ['list', '--json'],
       ['show', '1'],
       ['show', '1', '--json'],
-      ['replay', '1', '--dry-run'],
-      ['replay', '1'],
+      ['replay', '--to-subject', '1', '--dry-run'],
+      ['replay', '--to-subject', '1'],
     ])('escapes terminal control characters and line breaks from an event: %s %s', async (...command) => {
       const hostile = 'a\u001b[2J\u009b31m\u202e\r\nSEQ forged';
       const dead = fresh('dead');
@@ -186,32 +186,32 @@ contract('the dead-letters command', (t) => {
     it('replays only the open dead letters in a range', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 5);
       await run(t, ['drop', '3', '--subject', dead]);
-      await run(t, ['replay', '--from', '2', '--to', '4', '--subject', dead]);
+      await run(t, ['replay', '--to-subject', '--from', '2', '--to', '4', '--subject', dead]);
       expect(await readMessages(client, event, 2)).toEqual(['{"id":2}', '{"id":4}']);
       expect((await list(t, dead)).map(({ sequence }) => sequence)).toEqual([1, 5]);
     });
 
     it('replays a finished dead letter only on explicit request', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 1);
-      await run(t, ['replay', '1', '--subject', dead]);
-      const second = await run(t, ['replay', '1', '--subject', dead]);
+      await run(t, ['replay', '--to-subject', '1', '--subject', dead]);
+      const second = await run(t, ['replay', '--to-subject', '1', '--subject', dead]);
       expect(second.exitCode).toBe(1);
       expect(second.err).toMatch(/1 was replayed at .* by .*--again/);
-      await run(t, ['replay', '1', '--again', '--subject', dead]);
+      await run(t, ['replay', '--to-subject', '1', '--again', '--subject', dead]);
       expect(await readMessages(client, event, 2)).toEqual(['{"id":1}', '{"id":1}']);
     });
 
     it('rejects an unsendable dead letter before sending anything', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 1);
       await client.publish(dead, 'not ours');
-      expect(await run(t, ['replay', '--all', '--subject', dead])).toMatchObject({ exitCode: 1 });
+      expect(await run(t, ['replay', '--to-subject', '--all', '--subject', dead])).toMatchObject({ exitCode: 1 });
       await client.publish(event, 'sentinel');
       expect(await readMessages(client, event, 1)).toEqual(['sentinel']);
     });
 
     it('sends each event once when two users replay everything concurrently', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 100);
-      const replay = ['replay', '--all', '--subject', dead, '--timeout', '2000'];
+      const replay = ['replay', '--to-subject', '--all', '--subject', dead, '--timeout', '2000'];
       const both = await Promise.all([run(t, replay), run(t, replay)]);
       // The second command is either rejected, or starts after the first and finds nothing to do.
       expect(both.map(({ exitCode }) => exitCode)).toContain(0);
@@ -225,7 +225,7 @@ contract('the dead-letters command', (t) => {
     it('with --edit, sends the edited payload and keeps the original', async () => {
       const { dead, event, client } = await seedDeadLetters(t, 2);
       const edit = (editor: string, ...more: string[]) =>
-        run(t, ['replay', '1', '--edit', '--subject', dead, ...more], { env: { EDITOR: editor } });
+        run(t, ['replay', '--to-subject', '1', '--edit', '--subject', dead, ...more], { env: { EDITOR: editor } });
       expect((await edit('true')).err).toContain('nothing was changed');
       expect((await edit('sed -i s/:/=/')).err).toContain('not valid JSON');
       expect(await edit('sed -i s/1/41/')).toMatchObject({ exitCode: 0 });
@@ -252,7 +252,9 @@ contract('the dead-letters command', (t) => {
         return file;
       };
       const edit = (editor: string, file: string) =>
-        run(t, ['replay', '1', '--edit', '--subject', dead, '--contract', file], { env: { EDITOR: editor } });
+        run(t, ['replay', '--to-subject', '1', '--edit', '--subject', dead, '--contract', file], {
+          env: { EDITOR: editor },
+        });
       expect((await edit('sed -i s/1/42/', await writeContract(event))).err).toMatch(
         /does not match .*payload\/id must be <= 41.*nothing was sent/,
       );
@@ -265,7 +267,7 @@ contract('the dead-letters command', (t) => {
 
     it('can be printed as JSON', async () => {
       const { dead, event } = await seedDeadLetters(t, 1);
-      const { out } = await run(t, ['replay', '1', '--json', '--subject', dead]);
+      const { out } = await run(t, ['replay', '--to-subject', '1', '--json', '--subject', dead]);
       expect(JSON.parse(out)).toEqual({
         dryRun: false,
         steps: [{ queue: dead, sequence: 1, action: 'replayed', to: event }],

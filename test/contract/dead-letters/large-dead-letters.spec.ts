@@ -49,7 +49,7 @@ contract('an event near max_payload that fails permanently', (t) => {
     expect(entries.map(isLarge)).toEqual([true]);
     expect(isLarge(JSON.parse(await command('show', String(entries[0].sequence), '--json')))).toBe(true);
     state.isBroken = false;
-    await command('replay', '--all');
+    await command('replay', '--to-subject', '--all');
     await t.eventually(() => expect(state.handled).toEqual([true]));
     expect(await listOpen(1)).toEqual([]);
   });

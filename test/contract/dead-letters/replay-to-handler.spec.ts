@@ -15,7 +15,7 @@ interface Ticket {
 
 contract('dead letters of a running service', (t) => {
   describe('an event that one of two services dead-lettered', () => {
-    it('is listed, and after replay --handler runs only in that service, with its original sequence', async () => {
+    it('is listed, and after a replay runs only in that service, with its original sequence', async () => {
       const shop = await startShop(t);
       await shop.publish({ id: 1 });
       await shop.whenDead(1);
@@ -23,9 +23,7 @@ contract('dead letters of a running service', (t) => {
       const billed = shop.billing.sequences;
 
       shop.fix();
-      expect(await command(t, ['replay', '--all', '--handler', '--subject', shop.dead])).toMatch(
-        /^dead letter \d+ replayed to /,
-      );
+      expect(await command(t, ['replay', '--all', '--subject', shop.dead])).toMatch(/^dead letter \d+ replayed to /);
       await t.eventually(() => shop.orders.count === 1, { what: 'the replayed event' });
       expect(shop.orders.deliveries[0]).toMatchObject({ data: { id: 1 }, sequence: billed[0], redelivered: true });
 
@@ -40,7 +38,7 @@ contract('dead letters of a running service', (t) => {
       await shop.publish({ id: 1 });
       await shop.whenDead(1);
       shop.fix();
-      await command(t, ['replay', '--all', '--subject', shop.dead]);
+      await command(t, ['replay', '--to-subject', '--all', '--subject', shop.dead]);
       await t.eventually(() => shop.orders.count === 1 && shop.billing.count === 2);
     });
 

@@ -67,7 +67,7 @@ contract('headers', (t) => {
       expect(await command(t, ['show', first, '--subject', dead])).toMatch(/header traceparent +00-0af7651916cd/);
       await command(t, ['replay', first, '--handler', '--subject', dead]);
       await deadLetters(t, dead, 3);
-      await command(t, ['replay', '--all', '--subject', dead]);
+      await command(t, ['replay', '--to-subject', '--all', '--subject', dead]);
       await t.eventually(() => seen.length === 3);
       expect(seen).toEqual([expected, expected, expected]);
       expect((await readAll(t, subject, 2)).map((message) => message.getData())).toEqual(['1', '1']);

@@ -101,11 +101,11 @@ contract(
       await (await connectOtherClient()).publish(subject, {}, { ...cloudEvent, 'Nats-Msg-Id': 'e1' });
       await isDeadLettered;
 
-      const replay = (flag: string) =>
-        runCommand(t.broker, 'dead-letters', 'replay', '1', flag, '--subject', deadLetter.subject);
+      const replay = (...flags: string[]) =>
+        runCommand(t.broker, 'dead-letters', 'replay', '1', ...flags, '--subject', deadLetter.subject);
       await replay('--handler');
       await eventually(() => expect(seen).toHaveLength(2));
-      await replay('--again');
+      await replay('--again', '--to-subject');
       await eventually(() => expect(seen).toEqual(Array(3).fill({ ...cloudEvent, id: 'e1' })));
       await eventually(() => expect(onTheWire).toEqual([cloudEvent, cloudEvent]));
     });

@@ -87,7 +87,7 @@ contract(
       const expected = out.split('\n').filter((line) => line.includes(`${root}.`) && line.includes('several subjects'));
       expect(expected).toHaveLength(1);
       isBroken = false;
-      const replay = await runCommand(t.broker, 'dead-letters', 'replay', '--subject', dead, '--all');
+      const replay = await runCommand(t.broker, 'dead-letters', 'replay', '--to-subject', '--subject', dead, '--all');
       expect(replay.exitCode, replay.err).toBe(0);
       await eventually(() => expect(seen).toEqual([`${root}.de.created 7`]));
     });

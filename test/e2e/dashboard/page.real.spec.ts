@@ -483,7 +483,10 @@ describe.skipIf(missingChromium)(withSkipReason('the dashboard in Chromium'), ()
       expect(await page.getByRole('button', { name: 'Discard e' }).count()).toBe(1);
       const order = { service, stream: 'order' };
       expect(await press('Retry order x')).toEqual(['parked/retry', { ...order, key: 'x' }]);
-      expect(await press('Skip order x', 'Skip')).toEqual(['parked/skip', { ...order, key: 'x', upTo: 3 }]);
+      expect(await press('Skip order x', 'Skip')).toEqual([
+        'parked/skip',
+        { ...order, key: 'x', upTo: 3, ifParked: 'delete' },
+      ]);
       expect(await press('Skip order y', 'Skip')).toEqual([
         'parked/skip',
         { ...order, key: 'y', upTo: 5, ifParked: 'reject' },

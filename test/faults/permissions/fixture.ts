@@ -169,7 +169,7 @@ export async function runCommonFeatures(system: System, reader: string, operator
     ),
   );
   isFixed = true;
-  await run(operator, 'dead-letters replay 1 --service shop');
+  await run(operator, 'dead-letters replay 1 --service shop --to-subject');
   await run(operator, 'dead-letters replay 2 --service shop --handler');
   await run(operator, 'dead-letters drop 3 --service shop');
   await eventually(() => expect(handled).toHaveLength(3));

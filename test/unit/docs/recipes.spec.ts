@@ -382,8 +382,8 @@ describePages('docs/recipes', {
     });
 
     it.for([
-      ['with an id is replayed', { id: 'spring' }, []],
-      ['without an id is replayed to its handler', {}, ['--handler']],
+      ['with an id is replayed to its subject', { id: 'spring' }, ['--to-subject']],
+      ['without an id is replayed to its handler', {}, []],
     ])('gives each customer one message if a half-sent campaign %s', async ([, options, flags]) => {
       const harness = await start('jetstream', 3);
       const client = harness.get(ClientStan);

@@ -3,6 +3,7 @@ import { readMarker } from '../../../../lib/admin/dead-letters/dead-letter-entry
 import { DeadLetterIndexes } from '../../../../lib/admin/dead-letters/dead-letter-index.js';
 import { DeadLetterQueue } from '../../../../lib/admin/dead-letters/dead-letter-queue.js';
 import { currentUser } from '../../../../lib/admin/shared/context.js';
+import { ServiceDirectory } from '../../../../lib/admin/shared/service-directory.js';
 import { encodeDoneMarker, encodePayload } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { DuplicateClientIdError } from '../../../../lib/core/errors/connection.js';
 import { createDeadLetterBytes } from '../../../support/dead-letters.js';
@@ -21,7 +22,8 @@ function createQueue(deadLetters: object[] = threeSubjects, options = {}) {
   const { session, store, read } = memory;
   session.isJetStream = isJetStream;
   deadLetters.forEach((fields, index) => store('dead', createDeadLetterBytes({ sequence: index + 1, ...fields })));
-  const context = { session, hasOwnClientId, lockMutexes: new Map(), limits: { timeMs, indexedEntries } };
+  const directory = { read: async () => new ServiceDirectory() };
+  const context = { session, directory, hasOwnClientId, lockMutexes: new Map(), limits: { timeMs, indexedEntries } };
   const deadline = { isOver: false, waitFor: (work: Promise<void>) => work.then(() => !deadline.isOver) };
   const indexes = new DeadLetterIndexes(indexedEntries);
   const queue = new DeadLetterQueue(context, indexes, { subject: 'dead', groups, channel: 'missing' }, deadline);

@@ -291,7 +291,7 @@ describe('findings about a service', () => {
       {
         finding:
           'versions 1 to 2 of ticket a have been missing for 10m, with 1 event parked behind them; the same for at least 1 other key',
-        remedy: expect.stringContaining('"key":"a","upTo":2,"ifParked":"reject"'),
+        remedy: expect.stringContaining('"key":"a","upTo":2}'),
       },
       { rule: 'parked-failing', finding: 'parked version 1 of ticket c has failed 2 times (no seat)' },
     ]);

@@ -158,12 +158,13 @@ describe('forget fails and changes nothing', () => {
   });
 });
 
-describe('the warning of forget about other groups', () => {
+describe('forget for a service with other groups', () => {
   const other = { service: 'orders', group: 'mails', subject: 'paid' };
 
-  it('names a group that is kept', async () => {
-    const { warnings } = await createFixture({ target: { others: [other] } }).run();
-    expect(warnings).toEqual([expect.stringContaining('"orders/mails" are kept')]);
+  it('changes nothing, and offers all groups or one', async () => {
+    const { run, removed } = createFixture({ target: { others: [other] } });
+    await expect(run()).rejects.toThrow(/'orders\/\*', or one of "orders\/orders".*"orders\/mails"/);
+    expect(removed).toEqual([]);
   });
 
   it.each<[string, object, Request]>([
@@ -172,7 +173,7 @@ describe('the warning of forget about other groups', () => {
     ['the other group is gone', { isAbsent: true }, {}],
     ['the other handler is a broadcast', { isBroadcast: true }, {}],
     ['the other group has only a replay durable', { subject: replay }, {}],
-  ])('is omitted if %s', async (_, fields, request) => {
+  ])('proceeds if %s', async (_, fields, request) => {
     const { run } = createFixture({ target: { others: [{ ...other, ...fields }] } });
     expect(await run(request)).not.toHaveProperty('warnings');
   });

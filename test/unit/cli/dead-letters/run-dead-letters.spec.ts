@@ -16,6 +16,7 @@ describe('dead-letters rejects invalid usage before connecting', () => {
     ['an invalid number', ['show', 'x', '--subject', 'dead'], /whole number/],
     ['the number 0', ['show', '0', '--subject', 'dead'], /1 or more/],
     ['an invalid range', ['replay', '--from', '-1', '--subject', 'dead'], /whole number/],
+    ['two targets', ['replay', '1', '--handler', '--to-subject', '--subject', 'dead'], /cannot be used with/],
     ['no entries', ['replay', '--subject', 'dead'], /error: select entries with exactly one of/],
     [
       'two kinds of entry selectors',

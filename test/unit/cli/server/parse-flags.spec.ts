@@ -97,6 +97,7 @@ describe('server flags', () => {
     ],
     ['--sql_bulk_insert_limit 5', 'is a flag of nats-streaming-server that the embedded broker does not have'],
     ['-st SQL', 'MEMORY or FILE'],
+    ['--dir data', '--dir needs -st FILE, or the events are kept only in memory'],
     ['-st FILE', '-st FILE needs --dir <directory>'],
     ['-st DISK', '-st takes MEMORY or FILE, got "DISK"'],
     ['-p', '-p needs a value: -p <number>'],
