@@ -14,7 +14,7 @@ import { Ticket } from './tickets.mjs';
  * @param {(subject: string) => Function} [app.pattern] the decorator of the handler
  */
 export async function startNestApp({ strategy, subjects, handler, onEvent, ack, pattern = EventPattern }) {
-  const isValidated = handler === 'pipe' || handler === 'guard';
+  const isValidated = ['pipe', 'guard', 'class-and-pipe'].includes(handler);
   class Listener {}
   for (const [index, subject] of subjects.entries()) {
     const method = [Listener.prototype, `handle${index}`];

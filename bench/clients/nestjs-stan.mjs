@@ -6,8 +6,8 @@ import { uniqueName } from '../harness/meter.mjs';
 import { startNestApp } from './nest-app.mjs';
 import { Ticket, ticketSchema } from './tickets.mjs';
 
-export async function createPublisher(broker) {
-  const client = new ClientStan(toConnection(broker));
+export async function createPublisher(broker, contract) {
+  const client = new ClientStan({ ...toConnection(broker), contract });
   await client.connect();
   return {
     publish: (subject, event, done) => client.emitAsync(subject, event).then(() => done(), done),
@@ -19,7 +19,7 @@ export async function createPublisher(broker) {
 export function subscribe(broker, { subjects, handler, group, store, ...options }, onEvent) {
   const subscription = { ...(group && durableQueue(group)), startAt: 'first', ...options };
   const strategy = new ServerStan({ ...toConnection(broker), subscription, store });
-  const schema = { zod: ticketSchema, class: Ticket }[handler];
+  const schema = { zod: ticketSchema, class: Ticket, 'class-and-pipe': Ticket }[handler];
   const pattern = schema && defineEvents({ [subjects[0]]: schema }).EventPattern;
   return startNestApp({ strategy, subjects, handler, onEvent, pattern });
 }

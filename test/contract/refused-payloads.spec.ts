@@ -1,4 +1,5 @@
 // @module-tag slow
+import { connect } from '@nats-io/transport-node';
 import { Controller } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import { defineEvents, defineRequests, firstVersion, getStanClientToken, StanModule, StanOutbox } from 'nestjs-stan';
@@ -6,9 +7,10 @@ import type { ClientStan } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
+import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { createResponder } from '../support/requests.js';
+import { createResponder, startResponder } from '../support/requests.js';
 import { startServiceApp } from '../support/service-app.js';
 
 contract('payloads that are refused', (t) => {
@@ -75,28 +77,31 @@ contract('payloads that are refused', (t) => {
     });
   });
 
-  // Node 20 cannot write such a number.
-  const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
-  describe.skipIf(rawJSON === undefined)('an integer that JavaScript would round', () => {
+  describe('an integer that JavaScript would round', () => {
     const id = '1790000000000000123';
 
-    it('is refused in a request, unless the server has longIntegers', async () => {
-      const [strict, lenient] = [fresh('strict'), fresh('lenient')];
-      await t.app({ controllers: [createResponder(strict, (data) => data)], server: { answerRequests: true } });
-      await t.app({
-        controllers: [createResponder(lenient, (data) => data)],
-        server: { answerRequests: true, longIntegers: 'string' },
-      });
-      const client = await t.client();
-      await expect(client.sendAsync(strict, { id: rawJSON!(id) })).rejects.toMatchObject({
-        message: expect.stringMatching(/"data\.id".*longIntegers/),
-      });
-      expect(await client.sendAsync(lenient, { id: rawJSON!(id) })).toEqual({ id });
+    async function connectPlainClient() {
+      const connection = await connect({ servers: t.broker.url });
+      cleanUpAfterTest(() => connection.close());
+      return connection;
+    }
+
+    it.each([
+      [undefined, { err: { message: expect.stringMatching(/"data".*longIntegers/) } }],
+      ['string', { response: id }],
+    ] as const)("in a request gets the reply for the server's longIntegers %s", async (longIntegers, expected) => {
+      const subject = fresh('user');
+      await startResponder(t.broker, subject, (data) => data, { longIntegers });
+      const request = `{"id":"1","pattern":"${subject}","data":${id}}`;
+      const reply = await (await connectPlainClient()).request(subject, request, { timeout: 30_000 });
+      expect(reply.json()).toMatchObject({ id: '1', ...expected });
     });
 
     it('is refused in a reply, unless the client has longIntegers', async () => {
       const subject = fresh('user');
-      await t.app({ controllers: [createResponder(subject, () => rawJSON!(id))], server: { answerRequests: true } });
+      const responder = await connectPlainClient();
+      responder.subscribe(subject, { callback: (_, request) => void request.respond(id) });
+      await responder.flush();
       await expect((await t.client()).sendAsync(subject, 1)).rejects.toMatchObject({ code: 'STAN_INVALID_REPLY' });
       expect(await (await t.client({ longIntegers: 'string' })).sendAsync(subject, 1)).toBe(id);
     });
