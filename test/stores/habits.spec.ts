@@ -42,7 +42,8 @@ const prismaAlone = { adapters: /Prisma without pool/, mode: 'transaction', outc
 const exceptions: Exception[] = [
   { habit: 'forgotten await', adapters: /mongo/, outcome: 'loud', rows: 'a', mayBeExact: true },
   { habit: 'forgotten await that fails', ...prismaAlone, rows: '', mayBeExact: true },
-  { habit: 'own rollback, write', adapters: /MikroORM|Prisma without pool/, outcome: 'loud', rows: 'a,b,b' },
+  { habit: 'own rollback, write', adapters: /Prisma without pool/, outcome: 'loud', rows: 'a,b,b' },
+  { habit: 'own rollback, write', adapters: /MikroORM/, mode: 'transaction', outcome: 'loud', rows: 'a,b,b' },
   { habit: 'own rollback, return', ...prismaAlone, rows: '' },
   { habit: 'own rollback, write', ...prismaAlone, rows: 'b' },
   { habit: 'own commit, return', adapters: /TypeORM/, mode: 'transaction', outcome: 'loud', rows: 'a,a,b,b' },

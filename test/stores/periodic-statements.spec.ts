@@ -18,6 +18,7 @@ describe('the periodic statements on Postgres', () => {
       node.Plans?.forEach(countReads);
     };
     const query = async (tx: pg.PoolClient, text: string, values: readonly unknown[]) => {
+      if (text.startsWith('SET ')) return sql.query(tx, text, values);
       await tx.query('SAVEPOINT explained');
       const { rows } = await tx.query(`EXPLAIN (ANALYZE, TIMING off, FORMAT JSON) ${text}`, [...values]);
       await tx.query('ROLLBACK TO explained');

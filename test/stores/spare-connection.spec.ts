@@ -1,4 +1,4 @@
-import { durableQueue } from 'nestjs-stan';
+import { allowOutsideWrites, durableQueue } from 'nestjs-stan';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import pg from 'pg';
@@ -16,7 +16,9 @@ const patient = { timeoutMs: 30_000 };
 // The two calls differ only in their async context, and each deadlocks if it is treated like the other.
 describe('store.transaction() while handlers hold all connections but the spare one', () => {
   it('takes the spare connection when a handler calls it', async () => {
-    const { finishHandlers } = await startHandlers((store) => store.transaction((tx) => tx.query('SELECT 1')));
+    const { finishHandlers } = await startHandlers((store) =>
+      allowOutsideWrites(() => store.transaction((tx) => tx.query('SELECT 1'))),
+    );
     await finishHandlers();
   });
 

@@ -14,7 +14,7 @@ import type { WriteWatch } from './write-watch.js';
  */
 export class WatchedClient {
   private tracker: TransactionTracker | undefined;
-  /** The latest transaction of the store that has begun here. It stays when its tracker is detached. */
+  /** The latest transaction of the store that has begun here. It stays until the client returns to its pool. */
   private owner: TransactionTracker | undefined;
   /** The handler that has begun the client's current transaction, if any. */
   private begunBy: WriteWatch | undefined;
@@ -52,6 +52,7 @@ export class WatchedClient {
     const known = watched.get(client);
     if (known === undefined) return;
     known.tracker?.release();
+    known.owner = undefined;
     known.hasBegun = false;
     known.statements = 0;
     known.releases += 1;
