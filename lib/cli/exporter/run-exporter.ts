@@ -24,22 +24,25 @@ const pollIntervalMs = 5_000;
 export function runExporter(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Serves /metrics for Prometheus and /lag for KEDA, from a process of its own.';
   const program = addConnectionFlags(createProgram('exporter', description, io), io)
-    .option('--listen <address>', 'port, or address and port, to serve on', parseText, '7777')
+    .option('--listen <host:port>', 'where to serve; in a container use 0.0.0.0:7777', parseText, '127.0.0.1:7777')
     .option(
       '--database <url>',
       'also check the outbox and parked events in this Postgres or MongoDB database',
       parseText,
     )
     .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan');
-  onRun(program, ({ clientId, ...flags }: ExporterFlags) =>
-    withChannels(
+  onRun(program, async ({ clientId, ...flags }: ExporterFlags) => {
+    const address = parseAddress(flags.listen);
+    return withChannels(
       { ...flags, ...(clientId !== undefined && { clientId }), staysOn: true, onStandby: 'ignore' },
       io,
       (channels) =>
         // On STAN a given client id would clash with another replica. The default limits bound the index of dead letters.
-        withAdmin(flags, io, (admin) => serve(channels, new DoctorPoll(admin), flags, io), { limits: {} }),
-    ),
-  );
+        withAdmin(flags, io, (admin) => serve(channels, new DoctorPoll(admin), { ...flags, address }, io), {
+          limits: {},
+        }),
+    );
+  });
   return runProgram(program, argv, io);
 }
 
@@ -47,9 +50,14 @@ interface ExporterFlags extends ConnectionFlags, Partial<DatabaseFlags> {
   readonly listen: string;
 }
 
-async function serve(channels: ChannelSource, doctor: DoctorPoll, flags: ExporterFlags, io: CliIo): Promise<void> {
+async function serve(
+  channels: ChannelSource,
+  doctor: DoctorPoll,
+  flags: ConnectionFlags & { readonly address: Address },
+  io: CliIo,
+): Promise<void> {
   const exporter = new Exporter(channels, doctor, flags);
-  const server = await listen(flags.listen, (url, response) => exporter.respond(url, response));
+  const server = await listen(flags.address, (url, response) => exporter.respond(url, response));
   const timer = setInterval(() => void exporter.poll(), pollIntervalMs);
   doctor.start();
   const { address, port } = server.address() as AddressInfo;
@@ -148,10 +156,27 @@ function send(response: ServerResponse, status: number, body: object): void {
   response.end(`${JSON.stringify(body)}\n`);
 }
 
-async function listen(text: string, respond: (url: URL, response: ServerResponse) => Promise<void>): Promise<Server> {
-  const [, host = '0.0.0.0', port = ''] = /^(?:\[?([^\]]*?)\]?:)?(\d{1,5})$/.exec(text) ?? [];
-  if (port === '' || Number(port) > 65_535)
-    throw new UsageError(`--listen takes a port or address:port, got "${text}"`);
+interface Address {
+  readonly host: string;
+  readonly port: number;
+}
+
+/** A port alone has no safe meaning: loopback would go unscraped in a pod, and all interfaces would be open to anybody. */
+function parseAddress(text: string): Address {
+  const [, host = '', port = ''] = /^(?:\[?([^\]]*?)\]?:)?(\d{1,5})$/.exec(text) ?? [];
+  if (port === '' || Number(port) > 65_535) throw new UsageError(`--listen takes host:port, got "${text}"`);
+  if (host === '')
+    throw new UsageError(
+      `--listen needs a host, got "${text}": use 0.0.0.0:${port} to be scraped from other machines, as in a ` +
+        `container, or 127.0.0.1:${port}`,
+    );
+  return { host, port: Number(port) };
+}
+
+async function listen(
+  { host, port }: Address,
+  respond: (url: URL, response: ServerResponse) => Promise<void>,
+): Promise<Server> {
   const server = createServer((request, response) => {
     const url = URL.parse(request.url ?? '/', 'http://exporter');
     if (url === null) send(response, 400, { error: 'no URL' });
@@ -163,8 +188,8 @@ async function listen(text: string, respond: (url: URL, response: ServerResponse
       });
   });
   await new Promise<void>((resolve, reject) => {
-    server.once('error', (error) => reject(new CommandError(`cannot listen on ${text}: ${error.message}`)));
-    server.listen(Number(port), host === '' ? '0.0.0.0' : host, resolve);
+    server.once('error', (error) => reject(new CommandError(`cannot listen on ${host}:${port}: ${error.message}`)));
+    server.listen(port, host, resolve);
   });
   return server;
 }

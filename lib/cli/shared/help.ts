@@ -29,7 +29,7 @@ const examples = [
   'tail order.placed',
   'find --where orderId=42',
   'find order.placed order.paid --key customer-7 --since 1h',
-  'exporter --listen 7777',
+  'exporter --listen 0.0.0.0:7777',
   'doctor --watch 30s',
   'dashboard --allow-writes',
   'pause order.placed --service mail --for 1h',

@@ -154,6 +154,17 @@ contract('read-only commands', (t) => {
       return { get, stop: () => (io.stop(), ended) };
     }
 
+    it('listens on loopback by default, and rejects a port without a host', async () => {
+      const help = startCommand(t.broker, 'exporter', '--help');
+      await help.ended;
+      expect(help.io.out()).toMatch(/default:\s+"127\.0\.0\.1:7777"/);
+      for (const address of ['7777', ':7777']) {
+        const { io, ended } = startCommand(t.broker, 'exporter', '--listen', address);
+        expect(await ended).toBe(2);
+        expect(io.err()).toMatch(/0\.0\.0\.0:7777.*127\.0\.0\.1:7777/);
+      }
+    });
+
     it('reports the lag of a stopped service to Prometheus and KEDA', async () => {
       const subject = await setUpShop();
       const { get, stop } = await exporter();
