@@ -4,7 +4,6 @@ import { Throttle } from '../../limits/throttle.js';
 import type { PerKeyOptions } from '../../options/limits.js';
 import type { Clock } from '../../util/clock.js';
 import { LaneReader } from './lane-reader.js';
-import type { ReadDelivery } from './lane-reader.js';
 import { ReturnSchedule } from './return-schedule.js';
 import type { TrackedEvent } from '../tracked-event.js';
 
@@ -20,13 +19,13 @@ export class KeyQueues {
   private readonly remembered = new Map<string | undefined, KeyQueue>();
   private prunedAtMs = -Infinity;
   /** The events that wait or run. */
-  private readonly entries = new Map<TrackedEvent, { readonly queue: KeyQueue; readonly read: ReadDelivery }>();
+  private readonly entries = new Map<TrackedEvent, KeyQueue>();
   private lastReturnAtMs = -Infinity;
 
   constructor(private readonly setup: KeyQueuesSetup) {
     const { perKey, decode, clock, ackWaitMs } = setup;
     const readerSetup = { lane: perKey.key, option: 'perKey.key', decode, clock, ackWaitMs };
-    this.reader = new LaneReader(readerSetup, ({ event }, read) => this.enter(event, read));
+    this.reader = new LaneReader(readerSetup, ({ event }, key) => this.enter(event, key));
   }
 
   /** Whether events that were sent back seem to be waiting on the server. */
@@ -38,16 +37,9 @@ export class KeyQueues {
     this.reader.arrive({ event, notBeforeMs: 0 });
   }
 
-  /** The payload as it was decoded on arrival. Throws what decoding or the key function has thrown. */
-  getData(event: TrackedEvent): unknown {
-    const read = this.entries.get(event)?.read;
-    if (read?.isRead === false) throw read.error;
-    return read?.decoded;
-  }
-
   /** Call it when an event starts, so that its key can offer the next event. */
   started(event: TrackedEvent): void {
-    const queue = this.entries.get(event)?.queue;
+    const queue = this.entries.get(event);
     if (queue === undefined) return;
     queue.offered = undefined;
     queue.running.add(event);
@@ -63,7 +55,7 @@ export class KeyQueues {
 
   /** Starts no other event with the same key for this long. */
   throttle(event: TrackedEvent, delayMs: number): void {
-    const queue = this.entries.get(event)?.queue;
+    const queue = this.entries.get(event);
     if (queue === undefined) return;
     queue.throttle.start(delayMs);
     this.remember(queue);
@@ -92,7 +84,7 @@ export class KeyQueues {
   /** Call it when an event has left, or is held for a retry. */
   remove(event: TrackedEvent): void {
     this.reader.forget(event);
-    const queue = this.entries.get(event)?.queue;
+    const queue = this.entries.get(event);
     if (queue === undefined) return;
     this.entries.delete(event);
     // A redelivered event without a retry record was sent back, perhaps by an earlier instance. More are likely to follow.
@@ -106,7 +98,7 @@ export class KeyQueues {
   /** Forgets the events that are not running. */
   clear(): void {
     this.reader.clear();
-    for (const [event, { queue }] of this.entries) if (!queue.running.has(event)) this.entries.delete(event);
+    for (const [event, queue] of this.entries) if (!queue.running.has(event)) this.entries.delete(event);
     for (const queue of this.queues.values()) {
       queue.waiting.length = 0;
       queue.offered = undefined;
@@ -114,10 +106,10 @@ export class KeyQueues {
     }
   }
 
-  private enter(event: TrackedEvent, read: ReadDelivery): void {
-    const queue = this.queues.get(read.lane) ?? this.openQueue(read.lane);
-    event.setKey(read.lane);
-    this.entries.set(event, { queue, read });
+  private enter(event: TrackedEvent, key: string | undefined): void {
+    const queue = this.queues.get(key) ?? this.openQueue(key);
+    event.setKey(key);
+    this.entries.set(event, queue);
     if (maySendBack(event)) queue.waiting.push(event);
     else queue.waiting.unshift(event);
     this.advance(queue);

@@ -15,52 +15,89 @@ import type { TrackedEvent } from '../tracked-event.js';
 export class LaneReader {
   /** The events that are being decoded or wait for earlier ones, in the order of their arrival. */
   private readonly readings = new Map<TrackedEvent, Reading>();
+  /** The results of decoding, until a run takes them. */
+  private readonly kept = new Map<TrackedEvent, { readonly read: ReadDelivery; readonly bytes: number }>();
+  private keptBytes = 0;
   private blocking: { readonly reading: Reading; readonly cancel: () => void } | undefined;
 
   constructor(
     private readonly setup: LaneReaderSetup,
-    private readonly enter: (arrival: Arrival, read: ReadDelivery) => void,
+    private readonly enter: (arrival: Arrival, lane: string | undefined) => void,
   ) {}
 
   /** The events whose asynchronous deserializer is running. */
   listDecoding(): Reading[] {
-    return [...this.readings.values()].filter(({ read }) => read === undefined);
+    return [...this.readings.values()].filter(({ isDecoded }) => !isDecoded);
   }
 
   arrive(arrival: Arrival): void {
-    const read = this.read(arrival.event.message);
-    const isPending = read instanceof Promise;
-    if (!isPending && this.readings.size === 0) {
-      this.enter(arrival, read);
+    const { event } = arrival;
+    const read = this.read(event.message);
+    if (!(read instanceof Promise) && this.readings.size === 0) {
+      this.keep(event, read);
+      this.enter(arrival, read.lane);
       return;
     }
     const sinceMs = realTimeOf(this.setup.clock).nowMs();
-    const reading: Reading = { ...arrival, sinceMs, read: isPending ? undefined : read, isSkipped: false };
-    this.readings.set(arrival.event, reading);
-    if (isPending)
-      void read.then((result) => {
-        reading.read = result;
-        this.flush();
-      });
-    this.flush();
+    const reading: Reading = { ...arrival, sinceMs, isDecoded: false, lane: undefined, isSkipped: false };
+    this.readings.set(event, reading);
+    const finish = (result: ReadDelivery): void => {
+      if (this.readings.get(event) !== reading) return;
+      this.keep(event, result);
+      reading.isDecoded = true;
+      reading.lane = result.lane;
+      this.flush();
+    };
+    if (read instanceof Promise) {
+      void read.then(finish);
+      this.flush();
+    } else finish(read);
+  }
+
+  /** The data for a run: as decoded on arrival if it was kept, or else decoded again. Throws if decoding failed. */
+  getData(event: TrackedEvent): unknown {
+    const read = this.release(event);
+    if (read === undefined) return this.setup.decode(event.message);
+    if (read.isRead) return read.decoded;
+    throw read.error;
   }
 
   /** Drops an event that has left. */
   forget(event: TrackedEvent): void {
+    this.release(event);
     if (this.readings.size > 0 && this.readings.delete(event)) this.flush();
   }
 
   clear(): void {
     this.readings.clear();
+    this.kept.clear();
+    this.keptBytes = 0;
     this.flush();
+  }
+
+  /** An error is always kept, since decoding again would not repeat one of the key function. */
+  private keep(event: TrackedEvent, read: ReadDelivery): void {
+    this.release(event);
+    if (read.isRead && this.keptBytes >= maxKeptBytes) return;
+    const bytes = event.message.data.length;
+    this.kept.set(event, { read, bytes });
+    this.keptBytes += bytes;
+  }
+
+  private release(event: TrackedEvent): ReadDelivery | undefined {
+    const kept = this.kept.get(event);
+    if (kept === undefined) return undefined;
+    this.kept.delete(event);
+    this.keptBytes -= kept.bytes;
+    return kept.read;
   }
 
   /** Forwards the decoded events, up to the first one that still blocks the others. */
   private flush(): void {
     for (const reading of this.readings.values()) {
-      if (reading.read !== undefined) {
+      if (reading.isDecoded) {
         this.readings.delete(reading.event);
-        this.enter(reading, reading.read);
+        this.enter(reading, reading.lane);
       } else if (!reading.isSkipped) {
         this.waitFor(reading);
         return;
@@ -104,6 +141,9 @@ export class LaneReader {
   }
 }
 
+/** Limits the payloads that stay decoded while they wait, since decoded JSON can take 30 times its size. */
+const maxKeptBytes = 1_000_000;
+
 /** A delivery that has not entered its lane yet. */
 export interface Arrival {
   readonly event: TrackedEvent;
@@ -112,7 +152,7 @@ export interface Arrival {
 }
 
 /** The decoded data of a delivery, or why decoding failed; and its lane, if it has one. */
-export type ReadDelivery =
+type ReadDelivery =
   | { readonly lane: string | undefined; readonly isRead: true; readonly decoded: unknown }
   | { readonly lane: undefined; readonly isRead: false; readonly error: unknown };
 
@@ -129,7 +169,8 @@ export interface LaneReaderSetup {
 interface Reading extends Arrival {
   /** When decoding began, in real time. */
   readonly sinceMs: number;
-  read: ReadDelivery | undefined;
+  isDecoded: boolean;
+  lane: string | undefined;
   isSkipped: boolean;
 }
 

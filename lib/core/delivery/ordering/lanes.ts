@@ -1,7 +1,7 @@
 import type { DriverMessage } from '../../driver/driver.js';
 import { maxTimerMs } from '../../options/bounds.js';
 import { LaneReader } from './lane-reader.js';
-import type { Arrival, LaneReaderSetup, ReadDelivery } from './lane-reader.js';
+import type { Arrival, LaneReaderSetup } from './lane-reader.js';
 import type { RedeliveryWait } from '../redelivery-wait.js';
 import { byTime, redeliveryTimeoutMs } from '../tracked-event.js';
 import type { TrackedEvent } from '../tracked-event.js';
@@ -17,11 +17,9 @@ export class Lanes {
   readonly reader: LaneReader;
   private readonly lanes = new Map<string, Lane>();
   private readonly entries = new Map<TrackedEvent, LaneEntry>();
-  /** The data that was decoded to find the lane, until the first run takes it. */
-  private readonly reads = new Map<TrackedEvent, ReadDelivery>();
 
   constructor(private readonly setup: LanesSetup) {
-    this.reader = new LaneReader(setup, (arrival, read) => this.enter(arrival, read));
+    this.reader = new LaneReader(setup, (arrival, key) => this.enter(arrival, key));
   }
 
   /** How many keys have an event here, or an event that the server will send again. */
@@ -65,18 +63,8 @@ export class Lanes {
     }
   }
 
-  /** The data for a run: decoded on arrival, and again for each further run. Throws if decoding failed. */
-  getData(event: TrackedEvent): unknown {
-    const read = this.reads.get(event);
-    if (read === undefined) return this.setup.decode(event.message);
-    this.reads.delete(event);
-    if (read.isRead) return read.decoded;
-    throw read.error;
-  }
-
   /** Call it when an event leaves this process. The head of a lane keeps blocking it if it will be redelivered. */
   left(event: TrackedEvent): void {
-    this.reads.delete(event);
     this.reader.forget(event);
     const entry = this.entries.get(event);
     if (entry === undefined) return;
@@ -121,12 +109,10 @@ export class Lanes {
     for (const entry of this.entries.values()) stopWaiting(entry);
     this.lanes.clear();
     this.entries.clear();
-    this.reads.clear();
   }
 
-  private enter({ event, notBeforeMs }: Arrival, read: ReadDelivery): void {
-    this.reads.set(event, read);
-    if (read.lane !== undefined) this.insert(read.lane, event, notBeforeMs);
+  private enter({ event, notBeforeMs }: Arrival, key: string | undefined): void {
+    if (key !== undefined) this.insert(key, event, notBeforeMs);
     else if (this.setup.isInTime(event)) this.begin(event, notBeforeMs);
     else this.setup.expire(event);
   }

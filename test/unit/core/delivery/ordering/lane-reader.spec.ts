@@ -33,6 +33,25 @@ it('an event that leaves while it is decoded stops blocking later events, and ne
   expect(entered).toEqual([2]);
 });
 
+it.each([
+  ['synchronous', (value) => value],
+  ['asynchronous', async (value) => value],
+])('with a %s decoder, keeps a megabyte of waiting payloads, and decodes the others again', async (_name, wrap) => {
+  const decoded: number[] = [];
+  const { reader } = createReader(({ sequence }) => (decoded.push(sequence), wrap({ sequence })));
+  const arrive = async (sequence: number) => {
+    const event = { message: { ...makeMessage(sequence), data: Buffer.alloc(600_000) } } as never;
+    reader.arrive({ event, notBeforeMs: 0 });
+    await settled();
+    return event;
+  };
+  const events = [await arrive(1), await arrive(2), await arrive(3)];
+  reader.forget(events.shift()!);
+  events.push(await arrive(4));
+  for (const [index, event] of events.entries()) expect(await reader.getData(event)).toEqual({ sequence: index + 2 });
+  expect(decoded).toEqual([1, 2, 3, 4, 3]);
+});
+
 it('a deserializer that throws a rejected promise causes no unhandled rejection', async () => {
   const onUnhandled = vi.fn();
   process.on('unhandledRejection', onUnhandled);
