@@ -1,3 +1,5 @@
+import { getIssueMessage } from './issue-message.js';
+
 /**
  * Formats the `errors` of a validation response as "path: message; …", or returns an empty string. It takes a list of
  * issues, or messages by field. Only known properties of an issue are read, since others hold the rejected value.
@@ -34,7 +36,8 @@ function listIssues(issue: unknown, parent: readonly string[], depth = 0): strin
   if (Array.isArray(issue)) return issue.flatMap((item) => listIssues(item, parent, depth + 1));
   const path = [...parent, ...getPath(issue)];
   const { message, messages, error, errors, constraints, children } = issue;
-  const own = message ?? messages ?? error ?? errors ?? (isRecord(constraints) ? Object.values(constraints) : []);
+  const shown = typeof message === 'string' ? getIssueMessage(issue as { readonly message: string }) : message;
+  const own = shown ?? messages ?? error ?? errors ?? (isRecord(constraints) ? Object.values(constraints) : []);
   const lines = [own, children].flatMap((part) => listIssues(part, path, depth + 1));
   return lines.length === 0 && path.length > 0 ? [path.join('.')] : lines;
 }
