@@ -43,7 +43,7 @@ export function runDashboard(argv: readonly string[], io: CliIo): Promise<number
     .option('--no-auth', 'serve without a password on an address other than loopback')
     .option('--allowed-host <name>', 'a host name to serve without a password (repeatable)', collect(isHostName))
     .option('--redact <name>', 'also hide fields and headers with this name (repeatable)', collect(isRedactableName))
-    .option('--no-payloads', 'neither show nor search payloads')
+    .option('--no-payloads', 'neither show nor search payloads and error texts')
     .option('--label <text>', 'shown in the header and in dialogs, such as "production"', parseText)
     .option('--trace-url <url>', 'links events to their traces; {traceId} is replaced', toTraceUrl)
     .option(

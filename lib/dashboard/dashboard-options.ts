@@ -51,10 +51,11 @@ export interface StanDashboardSettings<Request = never> {
   /**
    * Fields and headers whose name contains one of these words are redacted, in addition to `password`, `passwd`,
    * `secret`, `token`, `jwt`, `authorization`, `cookie`, `apikey` and `privatekey`. Case, `-` and `_` are ignored.
+   * The words also apply within strings and error texts.
    */
   readonly redact?: readonly string[] | undefined;
   /**
-   * With `false`, payloads are neither shown nor searched.
+   * With `false`, payloads and the error texts of services are neither shown nor searched.
    * @defaultValue true
    */
   readonly payloads?: boolean | undefined;

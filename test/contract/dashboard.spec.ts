@@ -20,7 +20,9 @@ contract(
       const handle = (data: unknown, context: StanContext) => {
         if (state.isFixed) return state.handled.push([data, context.getHeader('authorization')]);
         state.failed += 1;
-        throw new NonRetriableException('no currency');
+        throw new NonRetriableException(
+          `no currency${'isQuoted' in (data as object) ? ` in ${JSON.stringify(data)}` : ''}`,
+        );
       };
       const admin = t.broker.features.stanMonitoring ? { monitoring: t.broker.monitoringUrl } : {};
       const { app, client, log } = await startServiceApp(t.broker, {
@@ -63,6 +65,22 @@ contract(
       state.isFixed = true;
       await call(dashboard, 'api/dead-letters/replay', { body: { service, sequences: [1] } });
       await eventually(() => expect(state.handled).toEqual([[order, 'Bearer hunter2']]));
+    });
+
+    it.each([
+      ['hides a secret that an error quotes', [], 'swordfish'],
+      ['with --no-payloads, hides error texts', ['--no-payloads'], 'currency'],
+    ])('%s, in lists, groups, details and searches', async (_title, flags, hidden) => {
+      const { service, subject, fail } = await startBilling();
+      await fail({ id: 'a1', isQuoted: true, authorization: 'Bearer swordfish' });
+      const dashboard = await startDashboardCommand(t.broker, flags);
+      const paths = ['?', '/groups?', '/entry?sequence=1&'].map((path) => `dead-letters${path}service=${service}`);
+      for (const path of [...paths, `events?subject=${subject}&sequence=1`]) {
+        const { text } = await call(dashboard, `api/${path}`);
+        expect(text).toContain(subject);
+        expect(text).not.toContain(hidden);
+      }
+      expect((await call(dashboard, `api/dead-letters?service=${service}&q=${hidden}`)).body.items).toEqual([]);
     });
 
     it('with --no-payloads, neither shows nor searches payloads', async () => {

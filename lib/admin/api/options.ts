@@ -65,6 +65,8 @@ export interface StanAdminRedaction {
   payload(data: Buffer): Buffer | undefined;
   /** Returns the headers to show. */
   headers(headers: Readonly<Record<string, string>>): Readonly<Record<string, string>>;
-  /** The dashboard redacts errors in its responses, and a search must not reveal what is hidden there. @internal */
-  searchedError?(text: string): string;
+  /** The dashboard redacts errors in its responses. A search or the label of a group must not reveal them. @internal */
+  error?(text: string): string;
+  /** Leaves the errors of services out of findings. @internal */
+  readonly hidesErrors?: boolean;
 }

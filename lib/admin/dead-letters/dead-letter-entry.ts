@@ -53,13 +53,14 @@ export function toCause({ name, message, stack = '' }: DeadLetter['error']): Dea
 
 export type GroupLabel = Pick<DeadLetterGroup, 'subject' | 'handler' | 'error'>;
 
-export function toGroupLabel(deadLetter: DeadLetter | undefined): GroupLabel {
+/** @param redact - runs before masking, which may remove the name by which a secret is recognized */
+export function toGroupLabel(deadLetter: DeadLetter | undefined, redact = (text: string) => text): GroupLabel {
   if (deadLetter === undefined) return { subject: '', handler: '', error: { name: 'Unreadable', message: '' } };
   const { name, message, cause } = toCause(deadLetter.error);
   // An operator is named `user@host`, which is worth keeping.
   const request = name === 'DeadLetterRequest' ? (/^requested by [^;]{1,200}/.exec(message)?.[0] ?? '') : '';
-  const masked = request + maskError(message.slice(request.length));
-  const error = { name, message: masked, ...(cause !== undefined && { cause: maskError(cause) }) };
+  const masked = request + maskError(redact(message.slice(request.length)));
+  const error = { name, message: masked, ...(cause !== undefined && { cause: maskError(redact(cause)) }) };
   return { subject: deadLetter.subject, handler: deadLetter.handler, error };
 }
 

@@ -47,7 +47,7 @@ export function contains(entry: StoredDeadLetter, text: string, view: EventView)
   const has = (field = ''): boolean => field.toLowerCase().includes(text);
   return (
     [deadLetter?.subject, deadLetter?.handler].some((field) => has(field)) ||
-    [`${name}: ${message}`, cause].some((field) => has(view.searchedError(field))) ||
+    [`${name}: ${view.error(message)}`, view.error(cause)].some((field) => has(field)) ||
     Object.values(view.headers(deadLetter?.headers ?? {})).some((value) => has(value)) ||
     has(view.data(getPayload(entry))?.toString())
   );

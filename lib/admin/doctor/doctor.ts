@@ -19,6 +19,7 @@ import { isInternal } from '../shared/internal-subscriptions.js';
 import { CrashLoopMonitor } from './crash-loops.js';
 import { EventTimes } from './event-times.js';
 import type { ReadEventTime } from './event-times.js';
+import { hideErrors } from './hide-errors.js';
 import { readRetryCounts } from './reported-events.js';
 import { GrowthMonitor } from './growth.js';
 import { PauseReader } from './pause-reader.js';
@@ -107,7 +108,7 @@ export class Doctor {
     const hasDelayed = isComplete && (session.isJetStream ? delayedCount !== undefined : hasOutbox);
     return {
       at: new Date().toISOString(),
-      findings: examine(snapshot),
+      findings: examine(this.context.view.hidesErrors ? hideErrors(snapshot) : snapshot),
       subscriptions: await describeSubscriptions(snapshot, isConnected && withOldest ? readTime : undefined),
       deadLetters: queues,
       waiting: {

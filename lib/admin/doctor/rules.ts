@@ -64,7 +64,7 @@ export function examine(snapshot: Snapshot): Finding[] {
         severity,
         rule,
         title,
-        ...redactUrls(withOwner(snapshot, rule, finding)),
+        ...redactErrors(withOwner(snapshot, rule, finding)),
       })),
   );
   const named = new Set<string>();
@@ -86,7 +86,7 @@ function withOwner(snapshot: Snapshot, rule: string, found: Observation): Observ
 const redactor = new Redactor();
 
 /** Findings quote the errors of handlers, and end up in alerts and logs. */
-function redactUrls(found: Observation): Observation {
+function redactErrors(found: Observation): Observation {
   return JSON.parse(JSON.stringify(found, redactor.redactErrors)) as Observation;
 }
 

@@ -13,6 +13,9 @@ import type { PayloadView } from '../api/common.js';
 import type { StanAdminRedaction } from '../api/options.js';
 import { formatTraceUrl } from './trace-url.js';
 
+/** What replaces an error text if payloads are hidden, since it may quote one. */
+export const hiddenError = '[hidden]';
+
 type Headers = Readonly<Record<string, string>>;
 
 /** Applies `redact`, `limits.payloadBytes` and `traceUrl`. Everything that is searched or returned passes through it. */
@@ -35,9 +38,13 @@ export class EventView {
     return traceUrl === undefined ? {} : { traceUrl };
   }
 
-  /** An error text as a search may see it. */
-  searchedError(text: string): string {
-    return this.redact?.searchedError?.(text) ?? text;
+  get hidesErrors(): boolean {
+    return this.redact?.hidesErrors === true;
+  }
+
+  /** An error text as a search or the label of a group may see it. */
+  error(text: string): string {
+    return this.hidesErrors ? hiddenError : (this.redact?.error?.(text) ?? text);
   }
 
   /** The whole payload after redaction; `undefined` if it is hidden. */

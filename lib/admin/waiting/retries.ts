@@ -87,7 +87,7 @@ export class Retries implements Api.StanAdminRetries {
     await session.connect();
     const failures = new Failures();
     const deadline = new Deadline(limits.timeMs);
-    const grouping = new RetryGrouping();
+    const grouping = new RetryGrouping(this.context.view);
     const matches = this.toFilter(query, grouping);
     const directory = await this.context.directory.read({ name: query.service });
     let partial = false;
@@ -188,11 +188,14 @@ export class Retries implements Api.StanAdminRetries {
     return { group: service, stream, index };
   }
 
-  private toFilter(query: Api.RetryQuery, grouping = new RetryGrouping()): (stored: StoredRetry) => boolean {
+  private toFilter(
+    query: Api.RetryQuery,
+    grouping = new RetryGrouping(this.context.view),
+  ): (stored: StoredRetry) => boolean {
     const { subject = '>', key, keys, sequences, group, q, upTo = Infinity } = query;
     const selected = sequences === undefined ? undefined : new Set(sequences);
     const contains = (record: RetryRecord, text: string): boolean =>
-      [record.subject, record.key ?? '', this.context.view.searchedError(record.error)].some((field) =>
+      [record.subject, record.key ?? '', this.context.view.error(record.error)].some((field) =>
         field.toLowerCase().includes(text),
       );
     return ({ record, revision }) =>

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { RetryRecord, StoredRetry } from '../../core/driver/waiting-stream.js';
 import type { RetryGroup } from '../api/retries.js';
+import type { EventView } from '../shared/event-view.js';
 import { toIsoTime } from '../shared/format.js';
 import { maskError } from '../shared/mask-error.js';
 
@@ -8,6 +9,8 @@ import { maskError } from '../shared/mask-error.js';
 export class RetryGrouping {
   private readonly masked = new Map<string, string>();
   private readonly ids = new Map<string, string>();
+
+  constructor(private readonly view: EventView) {}
 
   getId(record: RetryRecord, by: GroupBy): string {
     const label = JSON.stringify([by, record.subject, by === 'key' ? record.key : this.mask(record.error)]);
@@ -34,7 +37,8 @@ export class RetryGrouping {
         service,
         subject: newest.subject,
         count: members.length,
-        error: this.mask(newest.error),
+        // Masking may remove the name by which a secret is recognized.
+        error: this.mask(this.view.error(newest.error)),
         errors: new Set(members.map(({ error }) => this.mask(error))).size,
         key: keys.size === 1 ? newest.key : undefined,
         keys: keys.size - Number(keys.has(undefined)),

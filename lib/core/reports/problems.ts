@@ -107,7 +107,7 @@ export type ProblemKind = (typeof problemKinds)[number];
 export type ProblemScope = Pick<Problem, 'kind' | 'subject' | 'service' | 'handler'>;
 
 /** The line for health, which is served without a login: `stall in Orders.charge on "order:placed"`. */
-export function summarizeProblem(problem: Problem): string {
+export function summarizeProblem(problem: Omit<Problem, 'kind'> & { readonly kind: string }): string {
   const { kind, handler, subject, isPublic } = problem;
   if (isPublic) return `${kind}: ${describeProblem(problem)}`;
   return `${kind}${handler === undefined ? '' : ` in ${handler}`}${subject === undefined ? '' : ` on "${subject}"`}`;

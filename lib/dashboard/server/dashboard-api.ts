@@ -1,7 +1,9 @@
 import pLimit from 'p-limit';
 import { StanAdmin } from '../../admin/index.js';
-import type { Overview, StanAdminOptions } from '../../admin/index.js';
+import type { DeadLetterCause, Overview, StanAdminOptions } from '../../admin/index.js';
+import { hiddenError } from '../../admin/shared/event-view.js';
 import { Redactor } from '../../admin/shared/redactor.js';
+import { isObject } from '../../core/options/rules.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import { PeriodicTask } from '../../core/util/periodic-task.js';
 import type { ActionResponse, DashboardInfo } from './api-types.js';
@@ -56,11 +58,16 @@ export class DashboardApi {
           return shown === undefined ? undefined : redactor.redactPayload(shown);
         },
         headers: (headers) => redactor.redactHeaders(own.headers(headers)),
-        searchedError: (text) => redactor.redactUrls(text),
+        error: (text) => redactor.redactText(text),
+        hidesErrors: !payloads,
       },
     });
     this.info = { driver: this.admin.driver, payloads, stores: admin.stores?.length ?? 0 };
   }
+
+  /** A replacer for `JSON.stringify()`, through which every response passes. */
+  readonly redactResponse = (name: string, value: unknown): unknown =>
+    this.redactor.redactErrors(name, this.info.payloads ? value : hideError(name, value));
 
   /** Keeps the history of the throughput from the first interval on, whether or not anybody opens the page. */
   startSampling(): void {
@@ -118,6 +125,14 @@ export class DashboardApi {
       throw new HttpError(503, 'STAN_UNAVAILABLE', 'too many searches are running; try again in a few seconds');
     return this.searches(read);
   }
+}
+
+/** Keeps the class of a dead letter's error. */
+function hideError(name: string, value: unknown): unknown {
+  if (name === 'stack') return undefined;
+  if (name !== 'error' || value === '') return value;
+  if (typeof value === 'string') return hiddenError;
+  return isObject(value) ? { name: (value as DeadLetterCause).name, message: hiddenError } : value;
 }
 
 /** The admin limits each of its requests, but a read makes many. All viewers wait for a shared one. */

@@ -102,7 +102,7 @@ export class DashboardServer {
   }
 
   private toJsonResponse(status: number, body: unknown): DashboardResponse {
-    return toResponse(status, 'application/json', JSON.stringify(body, this.api.redactor.redactErrors));
+    return toResponse(status, 'application/json', JSON.stringify(body, this.api.redactResponse));
   }
 
   /** `user` is null if the request was not authenticated. */

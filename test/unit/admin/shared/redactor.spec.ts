@@ -56,10 +56,52 @@ describe('Redactor', () => {
     expect(redact(text)).not.toContain('hunter2');
   });
 
-  it('leaves values that mention a secret name, and payloads that are not JSON', () => {
-    for (const text of ['{"note":"token","tags":["password"]}', 'password: "a"', '{"token":'])
-      expect(redact(text)).toBe(text);
+  const texts = [
+    ['{"token":"hunter2 \\" hunter2","id":1}', '{"token":"[redacted]","id":1}'],
+    ['no user {"secret":{"a":["}","hunter2"]},"id":1}', 'no user {"secret":"[redacted]","id":1}'],
+    ['cut off: {"password":"hunter2 and', 'cut off: {"password":"[redacted]"'],
+    ["{ id: 1, password: 'hunter2', plan: 'a' }", "{ id: 1, password: '[redacted]', plan: 'a' }"],
+    ['client_secret=hunter2&grant_type=a', 'client_secret=[redacted]&grant_type=a'],
+    ['user[password]=hunter2&user%5Btoken%5D=hunter2', 'user[password]=[redacted]&user%5Btoken%5D=[redacted]'],
+    ['host=db card_number=hunter2 user=a', 'host=db card_number=[redacted] user=a'],
+    ['Authorization: Bearer hunter2\r\nHost: a', 'Authorization: [redacted]\r\nHost: a'],
+    ['it failed (Cookie: a=hunter2; b=hunter2); retrying', 'it failed (Cookie: [redacted]); retrying'],
+    ['name="password"\r\n\r\nhunter2\r\n--a', 'name="password"\r\n\r\n[redacted]\r\n--a'],
+    ['<ws:Password>hunter2</ws:Password><a>1</a>', '<ws:Password>[redacted]</ws:Password><a>1</a>'],
+    [
+      '[{"name":"Cookie","value":"hunter2"},{"name":"a","value":"b"}]',
+      '[{"name":"Cookie","value":"[redacted]"},{"name":"a","value":"b"}]',
+    ],
+    ['[{"value":"hunter2","key":"Cookie"}]', '[{"value":"[redacted]","key":"Cookie"}]'],
+    ["[ { name: 'Cookie', value: 'hunter2' } ]", "[ { name: 'Cookie', value: '[redacted]' } ]"],
+    ['[["Cookie","hunter2"],["Host","a"]]', '[["Cookie","[redacted]"],["Host","a"]]'],
+    ['["Host","a","Cookie","hunter2"]', '["Host","a","Cookie","[redacted]"]'],
+  ];
+
+  it.each(texts)('hides the secret in %j, as a payload, a header or an error, however it is quoted', (text, shown) => {
+    const quote = (body: string) => JSON.stringify({ body });
+    expect(redact(text)).toBe(shown);
+    expect(redact(quote(text))).toBe(quote(shown));
+    expect(redactor.redactHeaders({ note: text })).toEqual({ note: shown });
+    expect(redactor.redactErrors('message', text)).toBe(shown);
+    expect(redactor.redactErrors('message', shown)).toBe(shown);
+    if (!text.includes('\r')) expect(redact(quote(quote(quote(text))))).not.toContain('hunter2');
   });
+
+  it.each([
+    '{"note":"token","tags":["password"]}',
+    '{"token":',
+    'TokenExpiredError: jwt expired\n    at Tokens.verify (/app/token.service.ts:12:5)',
+    'nestjs-stan resume password:reset --service tokens',
+  ])('leaves %j, which only mentions a secret name', (text) => {
+    expect(redact(text)).toBe(text);
+    expect(redactor.redactErrors('message', text)).toBe(text);
+  });
+
+  it.each(['token ', '"token"', '"value":"', '\\', 'token=[', 'token: )', ')', ' ', 'token"'])(
+    'redacts a megabyte of %j without quadratic time',
+    (part) => expect(redact(`token: a${part.repeat(1e6 / part.length)}x`)).toMatch(/^token: \[redacted\]/),
+  );
 
   it('gives the same result as replacing the fields of the parsed value', () => {
     const { value } = fc.letrec((tie) => ({
