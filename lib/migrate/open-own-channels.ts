@@ -1,4 +1,4 @@
-import { getControlSubject, getSchedulesSubject } from '../core/options/service.js';
+import { getSchedulesSubject, getServiceOfControl } from '../core/options/service.js';
 import { replaySubject } from '../core/dead-letters/dead-letter.js';
 import { openCaughtUpStreams } from './open-streams.js';
 import type { MovedPosition } from './positions/service.js';
@@ -19,12 +19,17 @@ export interface OpenedChannel {
  * and is retried, and the service may fail to start. The dead-letter channel is found through the service's replay
  * subscription, the others through their names.
  */
-export async function openOwnChannels(endpoints: Endpoints, moved: readonly MovedPosition[]): Promise<OpenedChannel[]> {
+export async function openOwnChannels(
+  endpoints: Endpoints,
+  moved: readonly MovedPosition[],
+  controls: Iterable<string>,
+): Promise<OpenedChannel[]> {
   const listened = new Set(moved.map(({ channel }) => channel));
   const named = new Map<string, OpenedChannel['takes']>();
-  for (const { queueGroup, durableName } of moved) {
-    named.set(getControlSubject(queueGroup ?? durableName), 'pauses');
-    named.set(getSchedulesSubject(queueGroup ?? durableName), 'stored schedules');
+  for (const control of controls) {
+    const service = getServiceOfControl(control);
+    named.set(control, 'pauses');
+    if (service !== undefined) named.set(getSchedulesSubject(service), 'stored schedules');
   }
   const opened: OpenedChannel[] = [];
   for (const { channel, stream } of await readChannels(endpoints)) {

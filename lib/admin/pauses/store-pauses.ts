@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { parseDeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { DeadLetterRequest } from '../../core/dead-letters/dead-letter-requests.js';
+import { parseMovedDurables } from '../../core/instances/moved-durables.js';
 import { PauseHistory, encodeChangeHeader, encodePauses, parsePauses } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import { parseSubscriptionRecord } from '../../core/instances/subscription-record.js';
@@ -22,7 +23,8 @@ export async function storePauses(
 ): Promise<void> {
   const store = (list: readonly StanPause[], last: StoredMessage | undefined, headerText: string): Promise<void> => {
     const record = last === undefined ? undefined : parseSubscriptionRecord(last.data);
-    return connection.publish(control, encodePauses(list, editRequests(readRequests(last)), record), headerText);
+    const moved = last === undefined ? undefined : parseMovedDurables(last.data);
+    return connection.publish(control, encodePauses(list, editRequests(readRequests(last)), record, moved), headerText);
   };
   const { subject, group } = typeof changed === 'string' ? { subject: changed, group: undefined } : changed;
   await store(paused, await readLast(connection.driver, control), encodeChangeHeader(control, subject, group));

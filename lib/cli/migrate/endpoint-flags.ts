@@ -2,6 +2,7 @@ import { listed } from '../../core/errors/describe.js';
 import { formatNumber } from '../../core/util/format.js';
 import { listUnclaimedChannels } from '../../migrate/endpoints/channel-state.js';
 import { withEndpoints } from '../../migrate/endpoints/open-endpoints.js';
+import type { EndpointOptions } from '../../migrate/endpoints/open-endpoints.js';
 import type { Endpoints } from '../../migrate/endpoints/endpoints.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { InterruptedError, printMessage } from '../shared/cli-io.js';
@@ -48,27 +49,27 @@ export async function connectEndpoints<Result>(
   work: (endpoints: Endpoints) => Promise<Result>,
   stop?: AbortSignal,
 ): Promise<Result> {
+  return withEndpoints(await toEndpointOptions(flags, io), work, stop);
+}
+
+export async function toEndpointOptions(flags: EndpointFlags, io: CliIo): Promise<EndpointOptions> {
   const { to, toCreds } = flags;
   const { stanFlags, jetStreamFlags } = splitFlags(flags);
   const stan = await toConnectionOptions(stanFlags);
   if (toCreds) await readFlagFile('--to-creds', 'creds', toCreds);
   const jetstream = await toConnectionOptions(jetStreamFlags);
   const { servers, cluster, timeout: timeoutMs } = flags;
-  return withEndpoints(
-    {
-      servers,
-      cluster,
-      monitoring: resolveMonitoringUrl(flags),
-      connection: stan.connection,
-      to,
-      toConnection: jetstream.connection,
-      domain: flags.jsDomain || undefined,
-      timeoutMs,
-      onTraceProgress: createTraceReporter(io),
-    },
-    work,
-    stop,
-  );
+  return {
+    servers,
+    cluster,
+    monitoring: resolveMonitoringUrl(flags),
+    connection: stan.connection,
+    to,
+    toConnection: jetstream.connection,
+    domain: flags.jsDomain || undefined,
+    timeoutMs,
+    onTraceProgress: createTraceReporter(io),
+  };
 }
 
 const progressEveryMs = 5_000;

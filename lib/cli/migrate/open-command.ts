@@ -46,21 +46,15 @@ export async function runFinish(flags: FinishFlags, io: CliIo, steps: NextSteps)
     printJson(io, finished);
     return;
   }
-  const { channels, events, withoutLimits, hasMaxBytes } = finished;
+  const { channels, events } = finished;
   printLine(
     io.stdout,
     `${formatCount(channels, 'channel')} with ${formatCount(events, 'event')} on JetStream; nothing comes from STAN`,
   );
-  for (const channel of withoutLimits)
-    printLine(
-      io.stdout,
-      `${channel} has no limits yet: they would drop events that a service has yet to read; run "migrate finish" again when it has caught up`,
-    );
-  if (!hasMaxBytes)
-    printLine(
-      io.stdout,
-      'the streams did not get the max_bytes of their channels: JetStream reserves that space, and has too little storage ' +
-        'for all of them; set max_bytes on the streams that need a limit',
-    );
+  printLine(
+    io.stdout,
+    "the streams do not have their channels' limits of count and size; a limit deletes old events, read or not. " +
+      'To set one: nats stream edit STREAM --max-msgs 1000000 --max-bytes 1GB',
+  );
   printLine(io.stdout, afterFinish(steps));
 }

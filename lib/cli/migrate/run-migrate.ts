@@ -73,10 +73,12 @@ export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> 
       'moves a stopped service back to STAN; possible until "open"',
       (name: string | undefined, flags: BackFlags) => runBack(name, flags, io),
     ),
-  ).option(
-    '--accept-loss',
-    "go back even if the channel's limits have dropped events on STAN that the service has not handled",
-  );
+  )
+    .option(
+      '--accept-loss',
+      "go back even if the channel's limits have dropped events on STAN that the service has not handled",
+    )
+    .option('--without-jetstream', 'JetStream is gone: resume on STAN where the move began, and repeat later events');
   add('open', 'lets publishers write to JetStream; new STAN events are forwarded', (flags: Flags<typeof runOpen>) =>
     runOpen(flags, io, steps),
   )
@@ -97,7 +99,7 @@ export function runMigrate(argv: readonly string[], io: CliIo): Promise<number> 
 /** Adds the argument and options that select a service. */
 function addService(command: Command): Command {
   return command
-    .argument('[service]', 'its queue group or durable name')
+    .argument('[service]', 'a service with all its groups, or one queue group or durable name')
     .option('--client-id <id>', 'the client id that durables without a group belong to')
     .option('--durable <name>', 'only this durable')
     .option('--channel <name>', 'only this channel');

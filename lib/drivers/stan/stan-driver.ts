@@ -65,6 +65,7 @@ const permissionProblemMs = 120_000;
 
 /** The driver for node-nats-streaming. It has one client id and one session at a time, and replaces a lost session. */
 export class StanDriver implements Driver {
+  readonly isMigrationSource = true;
   readonly core: CoreClient;
   private readonly reconnector: Reconnector;
   private readonly vendorConnect: VendorConnect | undefined;

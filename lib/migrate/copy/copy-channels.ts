@@ -15,6 +15,7 @@ import { StanClock } from '../endpoints/stan-clock.js';
 import { copierClientId } from '../endpoints/tool-names.js';
 import { ChannelCopy } from './channel-copy.js';
 import { StreamWriter } from './stream-writer.js';
+import { isOwnChannel } from './is-own-channel.js';
 
 export interface CopyOptions {
   /** Ends once every channel has caught up, instead of following them. */
@@ -136,7 +137,12 @@ class Copier {
       this.sourceId = knownId ?? this.sourceId ?? createSourceId(stan);
       const stages = streams.flatMap(({ stage }) => stage ?? []);
       const isOpen = stages.length > 0 && stages.every((stage) => stage === 'open' || stage === 'finished');
-      const context = { store, isOpen, count: states.length, sourceId: this.sourceId };
+      const context = {
+        store,
+        isOpen,
+        names: new Set(states.map(({ channel }) => channel.name)),
+        sourceId: this.sourceId,
+      };
       for (const { channel, stream, behind } of states) {
         // "migrate open --channel" has adopted a foreign stream.
         if (stream?.cluster === stan.clusterId && this.failed.delete(channel.name)) this.copies.delete(channel.name);
@@ -156,15 +162,19 @@ class Copier {
     return followed.every((copy) => copy.stage !== undefined && copy.isKeepingUp);
   }
 
-  private start(channel: Channelz, { store, isOpen, count, sourceId }: ChannelContext): ChannelCopy {
+  private start(channel: Channelz, { store, isOpen, names, sourceId }: ChannelContext): ChannelCopy {
+    const limits = {
+      ...getChannelLimits(store, channel.name),
+      ...(isOwnChannel(channel.name, names) && { max_age: 0, max_bytes: 0 }),
+    };
     const { replicas, maxBytes, onWarning } = this.options;
     const copy = new ChannelCopy({
       endpoints: this.endpoints,
       driver: this.driver,
       writer: this.writer,
       clock: this.clock,
-      wanted: { channel, sourceId, limits: getChannelLimits(store, channel.name), replicas, maxBytes, isOpen },
-      maxInFlight: computeMaxInFlight(channel, count),
+      wanted: { channel, sourceId, limits, replicas, maxBytes, isOpen },
+      maxInFlight: computeMaxInFlight(channel, names.size),
       acquireSlot: () =>
         new Promise((acquired) => void this.slots(() => new Promise<void>((release) => acquired(release)))),
       signal: this.stopped.signal,
@@ -204,6 +214,7 @@ interface ChannelContext {
   readonly store: Storez;
   /** Whether publishers may write to the other streams already. */
   readonly isOpen: boolean;
-  readonly count: number;
+  /** Of all channels. */
+  readonly names: ReadonlySet<string>;
   readonly sourceId: string;
 }

@@ -23,7 +23,7 @@ export const metadataNames = {
   copiedTo: copiedToKey,
   /** The {@link Numbering}, if STAN was restarted without its events. */
   numbering: 'nestjs-stan.numbering',
-  /** `copy` for a stream created with `--max-bytes`, until `migrate finish` applies the channel's limits. */
+  /** `copy` for a stream created with `--max-bytes`. */
   limits: 'nestjs-stan.limits',
 } as const;
 
@@ -140,7 +140,7 @@ export async function widenWindow(jetstream: JetStreamEndpoint, stream: CopiedSt
 export const getLastCopied = ({ copiedTo, numbering, lastSequence }: CopiedStream): number =>
   copiedTo ?? numbering.toStanPosition(lastSequence);
 
-/** Whether the stream still has the `--max-bytes` of `migrate copy`. */
+/** Whether `migrate copy` created the stream with `--max-bytes`. */
 export const hasCopyLimits = ({ config }: CopiedStream): boolean => config.metadata?.[metadataNames.limits] === 'copy';
 
 /** Updates a stream's configuration atomically and returns its new state. */

@@ -61,6 +61,21 @@ export async function withEndpoints<Result>(
   }
 }
 
+/** Like {@link withEndpoints}, for when JetStream is gone. */
+export async function withStanEndpoint<Result>(
+  options: EndpointOptions,
+  work: (stan: StanEndpoint) => Promise<Result>,
+): Promise<Result> {
+  const drivers = new Set<Driver>();
+  try {
+    const stan = createStanEndpoint(options, drivers);
+    await assertSameSystem(stan);
+    return await work(stan);
+  } finally {
+    await Promise.all([...drivers].map((driver) => driver.close()));
+  }
+}
+
 /**
  * Rejects when the signal aborts. The JetStream connection is closed first: to work that is still running, a closed
  * STAN session is indistinguishable from a durable without unacked events, and that position must not be written.

@@ -22,7 +22,7 @@ export function selectDurables<Durable extends DurableIdentity>(
     : (one: DurableIdentity): boolean => one.durableName === name;
   const found = durables.filter(
     (one) =>
-      (name === undefined || isName(one)) &&
+      (name === undefined || (selection.includes ?? isName)(one)) &&
       (clientId === undefined || one.clientId === clientId) &&
       (durable === undefined || one.durableName === durable) &&
       (channel === undefined || one.channel === channel),

@@ -8,6 +8,8 @@ import type { NextCommand } from '../endpoints/migration.error.js';
  */
 export interface ServiceSelection {
   readonly name?: string | undefined;
+  /** Says which durables `name` stands for, if the services' records have that name. */
+  readonly includes?: ((durable: DurableIdentity) => boolean) | undefined;
   readonly clientId?: string | undefined;
   readonly durable?: string | undefined;
   readonly channel?: string | undefined;

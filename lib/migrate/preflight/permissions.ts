@@ -63,7 +63,7 @@ const channelSubjects: Readonly<Record<Step, (channel: ChannelScope, stream: str
     // The copier forwards new STAN events to this subject.
     name,
   ],
-  finish: (_, stream) => [`$JS.API.STREAM.UPDATE.${stream}`, `$JS.API.CONSUMER.LIST.${stream}`],
+  finish: (_, stream) => [`$JS.API.STREAM.UPDATE.${stream}`],
   verify: (_, stream) => [
     `$JS.API.CONSUMER.CREATE.${stream}`,
     ...['MSG.NEXT', 'DELETE'].map((request) => `$JS.API.CONSUMER.${request}.${stream}.any`),

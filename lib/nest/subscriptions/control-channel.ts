@@ -2,6 +2,8 @@ import { parseDeadLetterRequests, withRequests } from '../../core/dead-letters/d
 import type { DeadLetterRequests } from '../../core/dead-letters/dead-letter-requests.js';
 import type { Driver, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import { NewerEventVersionError } from '../../core/errors/delivery.js';
+import { parseMovedDurables } from '../../core/instances/moved-durables.js';
+import type { MovedDurable } from '../../core/instances/moved-durables.js';
 import {
   PauseHistory,
   activePauses,
@@ -35,6 +37,8 @@ export class ControlChannel {
   private own: Buffer | undefined;
   /** Whether `open()` has found no event. Every start leaves one, so the service has not run under this name before. */
   wasEmpty = false;
+  /** The durables that must not be read here. It is up to date when a change of the pauses is reported. */
+  moved: readonly MovedDurable[] = [];
   /** Of the last event that the subscription has delivered; 0 before the first. */
   private lastSequence = 0;
   /** True from resubscribing until the last event has arrived again. */
@@ -149,7 +153,7 @@ export class ControlChannel {
   async publish(paused: readonly StanPause[], changed: string): Promise<void> {
     const { subject, newerVersion } = this;
     if (newerVersion !== undefined) throw new NewerEventVersionError(subject, undefined, newerVersion, pausesVersion);
-    this.own = encodePauses(paused, this.requests.all, this.getRecord(paused));
+    this.own = encodePauses(paused, this.requests.all, this.getRecord(paused), this.moved);
     await this.store(this.subject, this.own, encodeChangeHeader(this.subject, changed));
   }
 
@@ -178,6 +182,7 @@ export class ControlChannel {
     this.newerVersion = newerPausesVersion(data);
     this.stored = paused === undefined ? undefined : (parseSubscriptionRecord(data) ?? []);
     if (paused === undefined) return undefined;
+    if (this.driver.isMigrationSource === true) this.moved = parseMovedDurables(data);
     const stored = parseDeadLetterRequests(data);
     // This instance never withdraws a request: its message lacks only those that arrived after it was written.
     this.requests.replace(isOwn ? withRequests(stored, this.requests.unexpired) : stored);

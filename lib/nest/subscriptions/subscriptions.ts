@@ -12,6 +12,7 @@ import { resumeCommand } from '../../core/errors/shell-command.js';
 import { getQueriedCluster, serveFailingEvents } from '../../core/instances/instance-query.js';
 import { broadcastGroup, findGroupPause } from '../../core/instances/pauses.js';
 import { LedgerExchange } from '../../core/instances/ledger-exchange.js';
+import { formatBackCommand, isSameDurable } from '../../core/instances/moved-durables.js';
 import type { StanPause } from '../../core/instances/pauses.js';
 import type { RecordedSubscription } from '../../core/instances/subscription-record.js';
 import { selectsHandler } from '../../core/instances/throttle-requests.js';
@@ -23,7 +24,7 @@ import { covers } from '../../core/options/subject-patterns.js';
 import { getConfiguredAckWaitMs } from '../../core/options/timeout.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { HandlerTiming } from '../../core/reports/handler-timing.js';
-import { ProblemRegistry } from '../../core/reports/problems.js';
+import { describeProblem, ProblemRegistry } from '../../core/reports/problems.js';
 import type { Problem } from '../../core/reports/problems.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
 import { formatCount } from '../../core/util/format.js';
@@ -82,6 +83,7 @@ export class Subscriptions {
     this.problems = new ProblemRegistry(clock);
     this.problems.watch(() => driver.problems?.());
     this.problems.watch(() => this.listPauses());
+    this.problems.watch(() => this.open.flatMap((each) => this.findMove(each) ?? []));
     this.problems.watch(() => [...this.handlers.values()].flatMap(({ monitor }) => monitor.listProblems()));
     const { clientId } = options.connection;
     const cluster = getQueriedCluster(options.connection);
@@ -306,7 +308,9 @@ export class Subscriptions {
   }
 
   private async subscribe(subscription: HandlerSubscription): Promise<void> {
-    const isPaused = findPause(this.pauses.active, subscription) !== undefined;
+    const move = this.findMove(subscription);
+    if (move !== undefined) this.context.events.log.warn(describeProblem(move));
+    const isPaused = move !== undefined || findPause(this.pauses.active, subscription) !== undefined;
     // A parked or replayed event may arrive before the subscription is paused.
     if (isPaused) subscription.pipeline.pause();
     this.open.push(subscription);
@@ -345,7 +349,25 @@ export class Subscriptions {
   }
 
   private async applyPauses(paused: readonly StanPause[]): Promise<void> {
-    await Promise.all(this.open.map((each) => each.setPaused(findPause(paused, each) !== undefined)));
+    await Promise.all(
+      this.open.map((each) => each.setPaused((findPause(paused, each) ?? this.findMove(each)) !== undefined)),
+    );
+  }
+
+  /** A durable that has moved to JetStream waits like a paused one, since it still has its old position here. */
+  private findMove(subscription: HandlerSubscription): Problem | undefined {
+    const moved = this.control?.moved.find((durable) => isSameDurable(durable, subscription.load()));
+    if (moved === undefined) return undefined;
+    const { subject } = moved;
+    return {
+      kind: 'setup',
+      subject,
+      service: getServiceName(subscription.load()),
+      cause: `the durable of "${subject}" has moved to JetStream, and waits here so that it repeats no events`,
+      remedy: 'start the service on JetStream, or return it to STAN (add --without-jetstream if JetStream is gone)',
+      command: formatBackCommand(moved, this.context.options.service),
+      isPublic: true,
+    };
   }
 
   /** Pausing one subject would have no effect on a handler that receives it through a wildcard pattern. */

@@ -1,0 +1,44 @@
+import { listClaims } from '../../admin/shared/list-claims.js';
+import { ServiceDirectory } from '../../admin/shared/service-directory.js';
+import { getServiceOfControl } from '../../core/options/service.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
+import type { ChannelInfo } from '../../core/reports/channel-info.js';
+import { ControlChannels } from '../../migrate/control-channels.js';
+import type { StanEndpoint } from '../../migrate/endpoints/endpoints.js';
+import type { DurableIdentity, ServiceSelection } from '../../migrate/positions/service.js';
+import { MonitoredChannels } from '../../stan-monitoring/index.js';
+
+export interface FoundService {
+  readonly selection: ServiceSelection;
+  readonly controls: ControlChannels;
+  /** Sorts durables by the control channel that their service reads. */
+  byControl<Durable extends DurableIdentity>(durables: readonly Durable[]): Map<string, Durable[]>;
+}
+
+/** Gives a name the meaning that it has in the other commands: a service with all its groups, or else one group. */
+export async function findService(stan: StanEndpoint, selection: ServiceSelection): Promise<FoundService> {
+  const channels: ChannelInfo[] = [];
+  for await (const channel of new MonitoredChannels(stan.monitoring).channels()) channels.push(channel);
+  const controls = await ControlChannels.open(stan);
+  const records = await controls.readRecords(channels);
+  const services = channels.flatMap(({ subject }) => getServiceOfControl(subject) ?? []);
+  const directory = new ServiceDirectory(listClaims({ channels, records, instances: [] }), services);
+  const target = selection.name === undefined ? undefined : directory.resolve(selection.name);
+  // A name that is neither a service nor a group may still be a durable name.
+  const includes =
+    target === undefined || target.claims.length === 0
+      ? undefined
+      : (durable: DurableIdentity): boolean => target.includes(getServiceName(durable), durable.channel);
+  return {
+    selection: { ...selection, includes },
+    controls,
+    byControl: <Durable extends DurableIdentity>(durables: readonly Durable[]) => {
+      const groups = new Map<string, Durable[]>();
+      for (const durable of durables) {
+        const control = directory.getControl(getServiceName(durable), durable.channel);
+        groups.set(control, [...(groups.get(control) ?? []), durable]);
+      }
+      return groups;
+    },
+  };
+}
