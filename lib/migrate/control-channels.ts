@@ -11,7 +11,8 @@ import { getServiceOfControl } from '../core/options/service.js';
 import { PublishLedger } from '../core/publishing/publish-ledger.js';
 import type { ChannelInfo } from '../core/reports/channel-info.js';
 import { inParallel } from '../core/util/in-parallel.js';
-import { unlessMissing } from '../drivers/jetstream/jetstream-api.js';
+import { decodeHeaders, unlessMissing } from '../drivers/jetstream/jetstream-api.js';
+import { timestampName } from '../drivers/jetstream/nats-headers.js';
 import { findCopiedStream } from './endpoints/copied-stream.js';
 import type { JetStreamEndpoint, StanEndpoint } from './endpoints/endpoints.js';
 import { createProbeClientId } from './endpoints/tool-names.js';
@@ -117,10 +118,11 @@ async function mergePauses(
 ): Promise<readonly StanPause[]> {
   const onStan = parsePauses(lastOnStan) ?? [];
   const stream = onJetStream.length === 0 ? undefined : await findCopiedStream(jetstream, control);
-  // Nobody can pause on JetStream before the stream is open.
-  if (stream === undefined || stream.stage === 'copying') return onStan;
+  if (stream === undefined) return onStan;
   const last = await unlessMissing(jetstream.api.getEvent(stream.name, { last_by_subj: control }));
-  const paused = parsePauses(Buffer.from(last?.message.data ?? '', 'base64'));
+  // If the last message there is a copy, STAN has that message or a newer one.
+  if (last === undefined || decodeHeaders(last).includes(`\r\n${timestampName}:`)) return onStan;
+  const paused = parsePauses(Buffer.from(last.message.data ?? '', 'base64'));
   if (paused === undefined) return onStan;
   const isDecided = ({ subject, group }: StanPause): boolean =>
     onJetStream.some((one) => one.subject === subject) ||
