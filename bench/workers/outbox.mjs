@@ -83,7 +83,7 @@ async function openService({ relay, broker, database, subject }) {
     servers: broker.url,
     clusterId: broker.clusterId,
     ...(broker.kind === 'jetstream' && { driver: jetstream() }),
-    ...(store !== undefined && { store, outbox: true }),
+    ...(store !== undefined && { store, outbox: true, outboxRelay: true }),
   };
   const app = await Test.createTestingModule({ imports: [StanModule.forRoot(options)] }).compile();
   const client = app.get(ClientStan);

@@ -11,7 +11,7 @@ import { BatchRerunError } from '../core/errors/delivery.js';
 import { describeValue, ignoreRejection } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { EventStoreError } from '../core/errors/stores-and-tools.js';
-import { getMessageId } from '../core/exactly-once/gated-handler.js';
+import { getInboxIds } from '../core/exactly-once/inbox-ids.js';
 import { checkForRoundedKey } from '../core/exactly-once/rounded-keys.js';
 import { resolveBatchOptions } from '../core/options/batch.js';
 import type { ResolvedBatchOptions, StanBatchOptions } from '../core/options/batch.js';
@@ -88,8 +88,8 @@ export class StanBatch<Item, Tx = unknown> {
     if (inbox === undefined) return undefined;
     if (run === undefined || target === undefined)
       throw new InvalidOptionError('context', "the handler's @Ctx() argument", context, { owner: 'StanBatch.add()' });
-    const id = getMessageId(inbox, item, run.delivery);
-    const record: InboxRecord = { target, id, message: run.delivery.message, isDuplicate: false, hasFailed: false };
+    const ids = getInboxIds(inbox, item, run.delivery);
+    const record: InboxRecord = { target, message: run.delivery.message, isDuplicate: false, hasFailed: false, ...ids };
     assertNotAdded(record, run.records);
     run.records.push(record);
     return record;

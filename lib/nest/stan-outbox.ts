@@ -19,6 +19,8 @@ import { describeProblem } from '../core/reports/problems.js';
 import type { Problem } from '../core/reports/problems.js';
 import type { StanEventStore } from '../core/store/event-store.js';
 import { resolveTransaction, trackOutboxCall } from '../core/store/outbox-calls.js';
+import { findOutboxIds } from '../core/store/outbox-ids.js';
+import type { OutboxIds } from '../core/store/outbox-ids.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
@@ -57,6 +59,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   private opened: OpenOutbox | undefined;
   private preparing: Promise<void> | undefined;
   private isPrepared = false;
+  /** Stays false with a mock of the client, which never has a relay. */
+  private hasBootstrapped = false;
   private statusSubscription: Subscription | undefined;
   private stopping: Promise<void> | undefined;
   private clock = systemClock;
@@ -68,8 +72,10 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /**
    * Stores an event in the transaction `tx`, to be published after the commit. Takes the options of `emitAsync()`. Events with
    * the same `key` are published in the order of their commits, then of the calls. `delayMs` and `at` work on both brokers.
-   * @returns the event's id: the given one, or a UUID
+   * @returns the event's id: the given one, or a UUID. In a handler with `inbox` or `version`, a rerun gets the same UUID.
    * @throws NoTransactionError (STAN_NO_TRANSACTION), or the error with which a publish rejects invalid input
+   * @throws InvalidOptionError (STAN_INVALID_OPTION) in an application context without `outboxRelay`, or for a transaction of
+   * a database that no relay reads
    */
   async add<Subject extends SubjectOf<TEvents>>(
     tx: Tx,
@@ -78,6 +84,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     options?: StanEmitOptions,
   ): Promise<{ readonly id: string }> {
     this.assertEnabled();
+    this.assertRelayIsChosen();
     const [added] = await this.store(
       tx,
       this.encode('StanOutbox.add()', subject, data, options).then((event) => [event] as const),
@@ -93,6 +100,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
    */
   async addMany(tx: Tx, events: readonly StanOutboxEvent<TEvents>[]): Promise<{ readonly id: string }[]> {
     this.assertEnabled();
+    this.assertRelayIsChosen();
     const method = 'StanOutbox.addMany()';
     const expected = 'an array of objects with subject, data and optionally options';
     const given: unknown = events;
@@ -149,14 +157,12 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   async onApplicationBootstrap(): Promise<void> {
     if (!this.isEnabled) return;
     await waitForPrepare(this.prepare(), (text) => this.logger.warn(text));
-    const { eventStore, store, relay, monitor } = this.open();
+    const { eventStore, monitor } = this.open();
     checkStoreSetup(eventStore, (text) => this.logger.warn(text));
-    if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.setup.hasRealClient) return;
-    if (this.setup.hasRelay) {
-      if (store.warning !== undefined) this.logger.warn(store.warning);
-      this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
-      this.startContext.runInAsyncScope(() => relay.start());
-    }
+    if (this.stopping !== undefined || !this.setup.hasRealClient) return;
+    this.hasBootstrapped = true;
+    this.setup.app.onTransportStart = () => this.startRelay();
+    this.startRelay();
     void this.startContext.runInAsyncScope(() => monitor.refresh());
   }
 
@@ -182,6 +188,30 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /** Makes delayed events fall due by the clock of a test. @internal */
   followClock(clock: Clock): void {
     this.clock = clock;
+  }
+
+  private hasRelay(): boolean {
+    return this.setup.outboxRelay ?? !this.setup.app.isContext;
+  }
+
+  private startRelay(): void {
+    if (this.stopping !== undefined || this.statusSubscription !== undefined || !this.hasRelay()) return;
+    const { store, relay } = this.open();
+    if (store.warning !== undefined) this.logger.warn(store.warning);
+    this.statusSubscription = this.setup.client.status.subscribe((status) => relay.setStatus(status));
+    this.startContext.runInAsyncScope(() => relay.start());
+  }
+
+  /** Only the app knows whether a script has the service's broker, or whether another process will publish its events. */
+  private assertRelayIsChosen(): void {
+    if (!this.hasBootstrapped || this.setup.outboxRelay !== undefined || this.hasRelay()) return;
+    const conflict =
+      'is not set, so this application context runs no relay and adds no events; set it to false to leave them to the running ' +
+      "service, or to true if this process has the service's broker and should publish them";
+    throw new InvalidOptionError('outboxRelay', 'true or false in an application context', undefined, {
+      owner,
+      conflict,
+    });
   }
 
   private now(): number {
@@ -216,8 +246,10 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   private store(tx: Tx, encoding: Promise<EncodedEvents>): Promise<EncodedEvents> {
     // It is awaited only after earlier calls, and must not count as unhandled until then.
     encoding.catch(() => undefined);
+    const ids = findOutboxIds(tx);
     return this.inCallOrder(tx, async (queue, assertSameTransaction) => {
-      const encoded = await encoding;
+      const [first, ...rest] = await encoding;
+      const encoded = [this.withDefaultId(first, ids), ...rest.map((event) => this.withDefaultId(event, ids))] as const;
       const [{ subject }] = encoded;
       const { store, relay } = this.open();
       await this.prepareWrite(tx, subject);
@@ -232,6 +264,13 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       for (const { addedAtMs } of events) this.clock.stopAt?.(addedAtMs);
       return encoded;
     });
+  }
+
+  /** A derived id depends on the payload, which is encoded after the headers, so it replaces the random one there. */
+  private withDefaultId(event: EncodedEvent, ids: OutboxIds | undefined): EncodedEvent {
+    if (ids === undefined || event.hasOwnId) return event;
+    const id = ids.next(this.setup.service, event);
+    return { ...event, id, headerText: event.headerText.replace(event.id, id) };
   }
 
   private toNewEvent({ subject, id, key, headerText, payload, atMs, hasDate, ttlMs }: EncodedEvent): NewOutboxEvent {
@@ -347,7 +386,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
         return this.readStats();
       },
       eventClock: this.clock,
-      hasRelay: this.setup.hasRelay,
+      hasRelay: () => this.hasRelay(),
       getFailure: () => relay.failure,
       logger: this.logger,
     });
@@ -383,8 +422,9 @@ interface StanOutboxSetup {
   readonly client: ClientStan;
   /** False if a test has replaced the client with a mock. Events then stay in the store. */
   readonly hasRealClient: boolean;
-  /** The option `outboxRelay`. */
-  readonly hasRelay: boolean;
+  readonly outboxRelay: boolean | undefined;
+  /** An `AppKind`; see there. */
+  readonly app: { readonly isContext: boolean; onTransportStart: (() => void) | undefined };
   /** In the test harness, events become due by the test's clock instead of the database's. */
   readonly isInHarness: boolean;
 }

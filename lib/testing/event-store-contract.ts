@@ -31,6 +31,30 @@ const cases: Readonly<Record<string, CheckStore>> = {
       ...(['early', 'next', 'stale', 'early', 'next', 'early', 'stale'] as const),
     ]);
   },
+  'returns the digest of the last version, if it has readDigest()': async (store, consumer) => {
+    if (store.readDigest === undefined) return;
+    const rules = [{ key: 'a' }, { key: 'b', mode: 'latest' }, { key: 'c', unknownKey: 'any' }] as const;
+    for (const rule of rules) {
+      const first = rule.key === 'a' ? 0 : 7;
+      const read = () =>
+        store.transaction(async (tx) => store.readDigest?.(tx, { ...createEntity(consumer, first), ...rule }));
+      equal(await read(), undefined);
+      for (const version of [first, first + 1]) {
+        await advanceAll(store, consumer, [version], { ...rule, digest: `${version}:applied` });
+        await advanceAll(store, consumer, [version], { ...rule, digest: `${version}:stale` });
+        equal(await read(), `${version}:applied`);
+      }
+    }
+  },
+  'reports the event that is already parked with a version, if it has readDigest()': async (store, consumer) => {
+    if (store.readDigest === undefined) return;
+    const existing: string[] = [];
+    for (const subject of ['first', 'second']) {
+      const parked = { ...createParked(consumer, 2), subject };
+      await store.transaction((tx) => store.park(tx, parked, 0, (event) => existing.push(event.subject)));
+    }
+    deepEqual(existing, ['first']);
+  },
   'starts with the first version of the stream': async (store, consumer) => {
     deepEqual(await advanceAll(store, consumer, [6, 5, 6], { first: 5 }), ['early', 'next', 'next']);
   },

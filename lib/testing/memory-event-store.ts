@@ -24,7 +24,7 @@ import { MemoryOutbox } from './memory-outbox.js';
 export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx> {
   override readonly sweepMs: number;
   private readonly inbox = new Map<string, number>();
-  private readonly versions = new Map<string, { version: number; parkedTo: number }>();
+  private readonly versions = new Map<string, { version: number; parkedTo: number; digest?: string | undefined }>();
   /** By entity, sorted by version. */
   private readonly parked = new Map<string, readonly ParkedEvent[]>();
   private readonly begin: NonNullable<MemoryEventStoreOptions<Tx>['transaction']>;
@@ -94,17 +94,28 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     if (last >= version) return 'stale';
     if (mode === 'every' && last < version - 1) return 'early';
     const parkedTo = stored?.parkedTo ?? -1;
-    this.change(this.versions, entityName(entity), { version, parkedTo });
+    this.change(this.versions, entityName(entity), { version, parkedTo, digest: entity.digest });
     return parkedTo > version ? 'nextAndParked' : 'next';
   }
 
-  override async park(_tx: Tx, parked: ParkedEvent, first: number): Promise<boolean> {
+  override async readDigest(_tx: Tx, entity: EntityVersion): Promise<string | undefined> {
+    return this.versions.get(entityName(entity))?.digest;
+  }
+
+  override async park(
+    _tx: Tx,
+    parked: ParkedEvent,
+    first: number,
+    onExisting?: (existing: ParkedEvent) => void,
+  ): Promise<boolean> {
     const name = entityName(parked);
     const stored = this.versions.get(name) ?? { version: first - 1, parkedTo: -1 };
     if (stored.version >= parked.version - 1) return false;
     this.change(this.versions, name, { ...stored, parkedTo: Math.max(stored.parkedTo, parked.version) });
     const others = this.getParked(parked);
-    if (!others.some(({ version }) => version === parked.version)) this.setParked(parked, [...others, parked]);
+    const existing = others.find(({ version }) => version === parked.version);
+    if (existing === undefined) this.setParked(parked, [...others, parked]);
+    else onExisting?.(existing);
     return true;
   }
 
@@ -199,7 +210,16 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
   }
 
   override async prune(handledBefore: number): Promise<number> {
-    const old = [...this.inbox].filter(([, handledAt]) => handledAt < handledBefore);
+    return this.removeIds(handledBefore, () => true);
+  }
+
+  override async pruneRuns(handledBefore: number, consumers: readonly string[]): Promise<number> {
+    const prefixes = consumers.map((consumer) => toMapKey(consumer).slice(0, -1));
+    return this.removeIds(handledBefore, (name) => prefixes.some((prefix) => name.startsWith(prefix)));
+  }
+
+  private removeIds(handledBefore: number, isSelected: (name: string) => boolean): number {
+    const old = [...this.inbox].filter(([name, handledAt]) => handledAt < handledBefore && isSelected(name));
     for (const [name] of old) this.inbox.delete(name);
     return old.length;
   }

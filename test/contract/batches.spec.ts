@@ -375,6 +375,7 @@ contract('StanBatch', (t) => {
   it('prepares the store at the first add(), again after a failure, and then prunes it', async () => {
     let [prepareCount, pruneCount] = [0, 0];
     class CountingStore extends MemoryEventStore {
+      override retentionMs = 60_000;
       override prepare() {
         return (prepareCount += 1) === 1 ? Promise.reject(new Error('starting up')) : super.prepare();
       }

@@ -165,16 +165,48 @@ contract(
       expect(await t.broker.facts.storedCount(subject)).toBe(2);
     });
 
-    it('runs in an application context', async () => {
-      const subject = fresh('order');
+    it('publishes in an application context only with outboxRelay: true, and adds events only if that is set', async () => {
+      const [subject, service] = [fresh('order'), fresh('script')];
       const { url: servers, clusterId, driver } = t.broker;
-      const store = new MemoryEventStore();
-      const module = StanModule.forRoot({ service: fresh('script'), servers, clusterId, driver, store, outbox: true });
-      const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
-      cleanUpAfterTest(() => app.close());
-      await store.transaction((tx) => app.get(StanOutbox).add(tx, subject, 1));
-      await eventually(async () => (await t.broker.facts.storedCount(subject)) === 1, patient);
+      const store = new MemoryEventStore({ sweepMs: 10 });
+      const startScript = async (outboxRelay?: boolean) => {
+        const module = StanModule.forRoot({ service, servers, clusterId, driver, store, outbox: true, outboxRelay });
+        const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
+        cleanUpAfterTest(() => app.close());
+        const outbox = app.get(StanOutbox);
+        return { app, outbox, add: () => store.transaction((tx) => outbox.add(tx, subject, 1)) };
+      };
+      const importer = await startScript(false);
+      await importer.add();
+      await importer.app.close();
+
+      const script = await startScript();
+      await expect(script.add()).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION', option: 'outboxRelay' });
+      await expect(script.outbox.addMany({}, [{ subject, data: 1 }])).rejects.toMatchObject({ option: 'outboxRelay' });
+      await script.outbox.flush();
+      await script.app.close();
+      expect(await script.outbox.stats()).toMatchObject({ waiting: 1 });
+
+      await (await startScript(true)).add();
+      await eventually(async () => (await t.broker.facts.storedCount(subject)) === 2, patient);
     });
+
+    it.each([false, true])(
+      'publishes in a microservice of another transport (init() first: %s)',
+      async (initsFirst) => {
+        const subject = fresh('order');
+        const { url: servers, clusterId, driver } = t.broker;
+        const store = new MemoryEventStore();
+        const module = StanModule.forRoot({ service: fresh('tcp'), servers, clusterId, driver, store, outbox: true });
+        const options = { host: '127.0.0.1', port: 0 };
+        const app = await NestFactory.createMicroservice(module, { options, logger: false, abortOnError: false });
+        cleanUpAfterTest(() => app.close());
+        if (initsFirst) await app.init();
+        await app.listen();
+        await store.transaction((tx) => app.get(StanOutbox).add(tx, subject, 1));
+        await eventually(async () => (await t.broker.facts.storedCount(subject)) === 1, patient);
+      },
+    );
 
     t.only(
       'dedup',

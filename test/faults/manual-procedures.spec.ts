@@ -56,7 +56,7 @@ procedure('a restore applies each event once, repeats no mail, and leaves no old
     const book = async (payment: { id: number }, context) => {
       if (isBroken) throw new NonRetriableException('a bug');
       await insertInto(`${schema}.booked`)(payment, context);
-      await outbox.add(context.getTransaction(), 'receipt', payment, { id: `receipt-${payment.id}` });
+      await outbox.add(context.getTransaction(), 'receipt', payment);
     };
     const audit = { inbox, queueGroup: 'audit', durableName: 'audit', ...restored };
     let outbox: StanOutbox;

@@ -2,12 +2,12 @@ import { Logger } from '@nestjs/common';
 import { MongoClient } from 'mongodb';
 import type { NewOutboxEvent, OutboxStore, StanEventStore } from 'nestjs-stan';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
-import { PostgresEventStore } from 'nestjs-stan/postgres';
+import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { createLibraries } from '../support/postgres/adapters.js';
-import { usePostgres } from '../support/postgres/use-postgres.js';
+import { startPostgres, usePostgres } from '../support/postgres/use-postgres.js';
 import { isSlowHashWarning } from '../support/stan-app.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 
@@ -37,24 +37,53 @@ async function open(store: StanEventStore): Promise<OutboxStore> {
 
 describe('an outbox event in a transaction of another Postgres pool', () => {
   const postgres = usePostgres();
-  const { adapters } = createLibraries(cleanUpAfterTest);
+  const { adapters, createPool } = createLibraries(cleanUpAfterTest);
   const tenant = postgres.schema();
   beforeAll(() => postgres.pool.query(`CREATE DATABASE ${tenant}`));
 
-  it.each(Object.keys(adapters))('is stored with %s, and logs one warning if the database differs', async (name) => {
+  it.each(Object.keys(adapters))('is rejected with %s until that database has had a relay', async (name) => {
     const schema = postgres.schema();
     const createStore = async (url: string) => new PostgresEventStore(await adapters[name](url), { schema });
     const [own, same] = [await createStore(postgres.url), await createStore(postgres.url)];
     const other = await createStore(Object.assign(new URL(postgres.url), { pathname: tenant }).href);
     const otherOutbox = await open(other);
-    for (const add of [(outbox, tx) => outbox.add(tx, event), (outbox, tx) => outbox.addMany(tx, [event])]) {
-      const outbox = await open(own);
-      for (const store of [own, same]) await store.transaction((tx) => add(outbox, tx));
-      expect(warnings).toEqual([]);
-      for (const store of [other, other]) await store.transaction((tx) => add(outbox, tx));
-      expect(warnings.splice(0)).toEqual([expect.stringContaining(`transaction of the database "${tenant}"`)]);
+    const outbox = await open(own);
+    const adds = [(tx) => outbox.add(tx, event), (tx) => outbox.addMany!(tx, [event])];
+    for (const add of adds) {
+      for (const store of [own, same]) await store.transaction(add);
+      // The transaction commits, as if the app had caught the error.
+      const error = await other.transaction((tx) => add(tx).catch((cause: unknown) => cause));
+      expect(error).toMatchObject({
+        code: 'STAN_INVALID_OPTION',
+        message: expect.stringContaining(`database "${tenant}"`),
+      });
     }
-    expect(await otherOutbox.stats(Date.now())).toMatchObject({ waiting: 4 });
+    expect(await outbox.stats(Date.now())).toMatchObject({ waiting: 4 });
+    expect(await otherOutbox.stats(Date.now())).toMatchObject({ waiting: 0 });
+
+    await otherOutbox.round(async (round) => round.recordHeartbeat?.(1));
+    for (const add of adds) await other.transaction(add);
+    expect(await otherOutbox.stats(Date.now())).toMatchObject({ waiting: 2 });
+    expect(warnings).toEqual([]);
+  });
+
+  it('is rejected on another server with the same database name, unless the store has moved there too', async () => {
+    const server = await startPostgres();
+    cleanUpAfterTest(server.stop);
+    const standby = createPool(server.url);
+    const schema = postgres.schema();
+    const other = new PostgresEventStore(fromPg(standby), { schema });
+    const otherOutbox = await open(other);
+    let sql = fromPg(postgres.pool);
+    const moving = {
+      transaction: (work) => sql.transaction(work),
+      query: (tx, text, values) => sql.query(tx, text, values),
+    };
+    const outbox = await open(new PostgresEventStore(moving, { schema }));
+    await expect(other.transaction((tx) => outbox.add(tx, event))).rejects.toThrow('another server');
+    sql = fromPg(standby);
+    await other.transaction((tx) => outbox.add(tx, event));
+    expect(await otherOutbox.stats(Date.now())).toMatchObject({ waiting: 1 });
   });
 });
 

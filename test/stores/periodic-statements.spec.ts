@@ -34,7 +34,20 @@ describe('the periodic statements on Postgres', () => {
       INSERT INTO ${schema}.inbox SELECT 'orders', n, (n + 20000) % 30000 FROM generate_series(1, 30000) AS n;
       ANALYZE ${schema}.inbox;
       DELETE FROM ${schema}.inbox WHERE handled_at < 20000`);
-    expect(await store.prune(20_042)).toBe(42);
+    expect(await store.prune(20_042, ['orders'])).toBe(42);
+    expect(reads.count).toBeLessThan(200);
+  });
+
+  it('pruning does not keep reading the old ids of a service that keeps them', async () => {
+    const { schema, reads, store } = await createCountingStore();
+    await postgres.pool.query(`
+      INSERT INTO ${schema}.inbox SELECT 'billing', n, n FROM generate_series(1, 20000) AS n;
+      INSERT INTO ${schema}.inbox SELECT 'orders', n, ${Date.now()} FROM generate_series(1, 20000) AS n;
+      ANALYZE ${schema}.inbox`);
+    const prune = () => store.prune(Date.now() - 86_400_000, ['orders']);
+    await prune();
+    reads.count = 0;
+    expect([await prune(), await store.pruneRuns(Date.now(), ['orders#runs'])]).toEqual([0, 0]);
     expect(reads.count).toBeLessThan(200);
   });
 

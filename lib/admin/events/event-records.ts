@@ -1,4 +1,4 @@
-import { getDeliveryId } from '../../core/exactly-once/gated-handler.js';
+import { getDeliveryId, toStoredId } from '../../core/exactly-once/inbox-ids.js';
 import type { EventRecords, RecordedEvent } from '../../core/store/event-records.js';
 import type { EventQuery, EventRecord } from '../api/events.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
@@ -32,12 +32,12 @@ function toRecordedEvent(event: StoredMessage, { services, view, entity }: Recor
   const data = payload.kind === 'json' ? payload.value : undefined;
   const key = toKey(getField(data, entity?.key ?? 'id'));
   const version = toNumber(getField(data, entity?.version ?? 'version'));
-  const ids = [view.headers(event.headerText)['id'], toKey(getField(data, 'id')), getDeliveryId(event)];
+  const ids = [view.headers(event.headerText)['id'], toKey(getField(data, 'id'))];
   return {
     subject: event.subject,
     sequence: event.sequence,
     services,
-    ids: ids.filter((id) => id !== undefined),
+    ids: [...ids.filter((id) => id !== undefined).map(toStoredId), getDeliveryId(event)],
     ...(key !== undefined && version !== undefined && { entity: { key, version } }),
   };
 }

@@ -2,6 +2,8 @@ import type { HandlerDelivery } from '../delivery/run.js';
 import { EventStoreError, isStoreUnavailable } from '../errors/stores-and-tools.js';
 import { inTransaction } from '../exactly-once/gated-handler.js';
 import type { Gates } from '../exactly-once/gates.js';
+import { claimInboxIds, listInboxIds } from '../exactly-once/inbox-ids.js';
+import type { InboxIds } from '../exactly-once/inbox-ids.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import type { StanEventStore } from '../store/event-store.js';
 import { recordInboxIds } from './record-inbox-ids.js';
@@ -30,7 +32,14 @@ export class BatchInbox {
       await this.prepare();
       await inTransaction(this.store, 'record a batch', async (tx, run) => {
         hasOpened = true;
-        const newEntries = await this.record(tx, entries);
+        const newIds = await this.record(tx, entries);
+        for (const { record } of entries) {
+          const claim = claimInboxIds(record, newIds.get(record.target.consumer) ?? new Set(), record.message);
+          // Like a failed write, this splits the batch until the event is alone.
+          if (typeof claim !== 'boolean') await run(() => Promise.reject(claim));
+          record.isDuplicate = claim === false;
+        }
+        const newEntries = entries.filter(({ record }) => !record.isDuplicate);
         if (newEntries[0] === undefined) return;
         const name = `the StanBatch in ${newEntries[0].record.target.name}`;
         await run(() => this.gates.escapedWrites.watch(name, tx, () => write(newEntries, tx)));
@@ -54,24 +63,23 @@ export class BatchInbox {
     return this.preparing;
   }
 
-  /** Handlers that share a batch have different consumers. */
-  private async record<Entry extends { readonly record: InboxRecord }>(
+  /** Returns the new ids by consumer, since handlers that share a batch have different ones. */
+  private async record(
     tx: unknown,
-    entries: readonly Entry[],
-  ): Promise<Entry[]> {
+    entries: readonly { readonly record: InboxRecord }[],
+  ): Promise<Map<string, Set<string>>> {
     const idsByConsumer = new Map<string, Set<string>>();
     for (const { record } of entries) {
       const { consumer } = record.target;
-      idsByConsumer.set(consumer, (idsByConsumer.get(consumer) ?? new Set<string>()).add(record.id));
+      const ids = idsByConsumer.get(consumer) ?? new Set<string>();
+      for (const id of listInboxIds(record)) ids.add(id);
+      idsByConsumer.set(consumer, ids);
     }
     const newIds = new Map<string, Set<string>>();
     // In a fixed order, like the ids, so that two instances do not deadlock.
     for (const [consumer, ids] of [...idsByConsumer].sort(([a], [b]) => (a < b ? -1 : 1)))
       newIds.set(consumer, new Set(await recordInboxIds(this.store, tx, consumer, ids)));
-    // Deleting the id makes a second entry with it a duplicate.
-    for (const { record } of entries)
-      record.isDuplicate = newIds.get(record.target.consumer)?.delete(record.id) !== true;
-    return entries.filter(({ record }) => !record.isDuplicate);
+    return newIds;
   }
 
   private async isWritable(): Promise<boolean> {
@@ -99,9 +107,8 @@ export interface InboxTarget {
   readonly options: ResolvedSubscriptionOptions;
 }
 
-export interface InboxRecord {
+export interface InboxRecord extends InboxIds {
   readonly target: InboxTarget;
-  readonly id: string;
   readonly message: HandlerDelivery['message'];
   /** As of the latest attempt to write it. */
   isDuplicate: boolean;

@@ -2,7 +2,7 @@ import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
 import { decodeJson } from '../payload/codec.js';
-import { decodeHeaders, encodeHeaders, isHeaderName } from '../payload/headers.js';
+import { decodeHeaders, dueTimeField, encodeHeaders, isHeaderName, readDueTime } from '../payload/headers.js';
 import { nsPerMs } from '../util/clock.js';
 
 /**
@@ -35,6 +35,8 @@ export interface DeadLetter {
   readonly subscription?: DeadLetterSubscription | undefined;
   /** The event's headers, if it has any; a replay restores them. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** When a delayed event with an id was due; a replay restores it. Unit: milliseconds since 1970. */
+  readonly dueAtMs?: number | undefined;
   /** The original bytes; text stays readable. */
   readonly payload: { readonly encoding: 'utf8' | 'base64'; readonly data: string };
 }
@@ -60,6 +62,7 @@ export interface DeadLetterInfo extends Pick<
 
 export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: DeadLetterInfo): DeadLetter {
   const { handler, service, clientId, deliveries, error, subscription } = info;
+  const dueAtMs = readDueTime(message.headerText);
   return {
     version: 1,
     subject: message.subject,
@@ -74,6 +77,7 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
     clientId,
     ...toSubscriptionField(subscription),
     ...toHeadersField(message.headerText),
+    ...(dueAtMs !== undefined && { dueAtMs }),
     payload: encodePayload(message.data),
   };
 }
@@ -215,8 +219,10 @@ export function replayedSubject(subject: string): string | undefined {
  * Encodes the original headers for a replay, skipping invalid ones that another program may have written.
  * @throws InvalidHeadersError (STAN_INVALID_HEADERS) if they are too long
  */
-export function originalHeaderText({ subject, headers = {} }: DeadLetter): string {
-  return encodeHeaders(subject, new Map(Object.entries(headers).filter(([name]) => isHeaderName(name))));
+export function originalHeaderText({ subject, headers = {}, dueAtMs }: DeadLetter): string {
+  const fields = new Map(Object.entries(headers).filter(([name]) => isHeaderName(name)));
+  if (Number.isSafeInteger(dueAtMs)) fields.set(dueTimeField, String(dueAtMs));
+  return encodeHeaders(subject, fields);
 }
 
 /** Restores the original message from a dead letter: subject, sequence, timestamp and payload. */
@@ -244,7 +250,7 @@ function getTimestampNs({ timestamp, timestampNs }: DeadLetter): number {
 export function unwrapFailedReplay(failed: DeadLetter): DeadLetter {
   const original = parseDeadLetter(decodePayload(failed.payload));
   if (original === undefined) return failed;
-  const { subject, sequence, timestamp, timestampNs, handler, subscription, headers, payload } = original;
+  const { subject, sequence, timestamp, timestampNs, handler, subscription, headers, dueAtMs, payload } = original;
   return {
     ...failed,
     subject,
@@ -254,6 +260,7 @@ export function unwrapFailedReplay(failed: DeadLetter): DeadLetter {
     handler,
     subscription,
     headers,
+    dueAtMs,
     payload,
     deliveries: original.deliveries + failed.deliveries,
   };

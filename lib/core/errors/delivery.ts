@@ -1,5 +1,6 @@
 import { StanError } from './base.js';
 import { describeValue, errorText, isError } from './describe.js';
+import { printable } from './printable.js';
 
 /**
  * The deserializer rejected an event's bytes. `cause` has the reason.
@@ -83,6 +84,51 @@ export class MissingEventIdError extends StanError {
     super(
       `event ${sequence} of "${subject}" has no id in its headers; publish it with the option id, ` +
         'or take the id from the payload: inbox: { id: (data) => … }',
+      options,
+    );
+  }
+}
+
+/**
+ * A delayed event has an id that the inbox has recorded, but not with this due time. It may be a new event or a second copy, so it
+ * is neither run nor skipped. This failure is permanent.
+ * @publicApi
+ */
+export class ReusedEventIdError extends StanError {
+  readonly code = 'STAN_REUSED_EVENT_ID';
+
+  constructor(
+    readonly subject: string,
+    readonly sequence: number,
+    readonly id: string,
+    options?: ErrorOptions,
+  ) {
+    super(
+      `delayed event ${sequence} of "${subject}" has the id ${printable(describeValue(id))}, which the inbox has recorded, but not with ` +
+        'this due time; if it repeats that event, drop it. Otherwise publish it with a new id, and give each occurrence an id ' +
+        'of its own, or take the id from the payload: inbox: { id: (data) => … }',
+      options,
+    );
+  }
+}
+
+/**
+ * An event has the version of another event of its entity, which was applied or is parked. This failure is permanent.
+ * @publicApi
+ */
+export class ReusedVersionError extends StanError {
+  readonly code = 'STAN_REUSED_VERSION';
+
+  constructor(
+    readonly subject: string,
+    readonly sequence: number,
+    readonly entity: { readonly stream: string; readonly key: string; readonly version: number },
+    options?: ErrorOptions,
+  ) {
+    super(
+      `event ${sequence} of "${subject}" has version ${entity.version} of ${entity.stream} ${printable(describeValue(entity.key))}, which ` +
+        'an event with another subject or payload already has; its publisher must raise the version for every event, also ' +
+        'for a deletion. Publish this one with the next version, or drop it if it is a copy',
       options,
     );
   }

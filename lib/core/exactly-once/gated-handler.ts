@@ -7,11 +7,10 @@ import type { HandlerDelivery } from '../delivery/run.js';
 import type { Source } from '../delivery/sources.js';
 import type { DriverMessage } from '../driver/driver.js';
 import type { WaitingStream } from '../driver/waiting-stream.js';
-import { isUnfinished, MissingEventIdError } from '../errors/delivery.js';
+import { isUnfinished } from '../errors/delivery.js';
 import { EventStoreError, isTransactionError } from '../errors/stores-and-tools.js';
-import type { InboxOptions, ResolvedVersionOptions } from '../options/exactly-once.js';
+import type { ResolvedVersionOptions } from '../options/exactly-once.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
-import { mergeHeaders } from '../payload/codec.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import type { EntityVersion, StanEventStore, VersionedEntity } from '../store/event-store.js';
 import { withOutboxCalls } from '../store/outbox-calls.js';
@@ -235,31 +234,6 @@ export function getEntity(
   const version = callWithPayload(options.version, data, message, rule);
   if (!Number.isSafeInteger(version) || (version as number) < first) throw unusableKey(message, rule, version);
   return { consumer, stream, key, version: version as number, first, mode, unknownKey };
-}
-
-/**
- * The id under which an event is recorded.
- * @throws MissingEventIdError (STAN_MISSING_EVENT_ID), UnusableKeyError (STAN_UNUSABLE_KEY)
- */
-export function getMessageId({ id }: InboxOptions, data: unknown, { message, headers }: HandlerDelivery): string {
-  const { subject, sequence } = message;
-  if (id === 'delivery') return getDeliveryId(message);
-  if (id !== 'header') {
-    const rule = { option: 'inbox.id', expected: keyExpected };
-    return toKey(callWithPayload(id, data, message, rule), message, rule);
-  }
-  const header = mergeHeaders(message.headerText, headers).get('id');
-  if (header === undefined) throw new MissingEventIdError(subject, sequence);
-  return toKey(header, message, { option: 'the header id', expected: keyExpected });
-}
-
-/** Identifies a stored message. It includes the timestamp, because a server that lost its store reuses sequences. */
-export function getDeliveryId({
-  subject,
-  sequence,
-  timestampNs,
-}: Pick<DriverMessage, 'subject' | 'sequence' | 'timestampNs'>): string {
-  return `${subject}/${sequence}@${String(BigInt(Math.round(timestampNs)))}`;
 }
 
 /** Early events that wait in this process for their predecessor. They hold no database connection. */

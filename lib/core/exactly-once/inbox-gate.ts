@@ -1,7 +1,9 @@
 import type { HandlerDelivery } from '../delivery/run.js';
 import type { InboxOptions } from '../options/exactly-once.js';
+import { withOutboxIds } from '../store/outbox-ids.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
-import { getMessageId, inTransaction } from './gated-handler.js';
+import { inTransaction } from './gated-handler.js';
+import { claimInboxIds, getInboxIds, listInboxIds } from './inbox-ids.js';
 import { checkForRoundedKey } from './rounded-keys.js';
 
 /**
@@ -21,16 +23,23 @@ export class InboxGate {
   /** Resolves when the event may be acked: it was applied, now or earlier. */
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
     const { store } = this.setup;
-    const id = getMessageId(this.options, data, delivery);
+    const ids = getInboxIds(this.options, data, delivery);
     const isNew = await inTransaction(store, 'record an event', async (tx, run) => {
-      if (!(await store.recordInbox(tx, this.consumer, id, Date.now()))) return false;
-      await run(() => this.handler.run(data, delivery, tx), delivery);
+      const newIds = new Set<string>();
+      for (const id of listInboxIds(ids))
+        if (await store.recordInbox(tx, this.consumer, id, Date.now())) newIds.add(id);
+      const claim = claimInboxIds(ids, newIds, delivery.message);
+      if (claim === false) return false;
+      // Through `run`, so that it counts as a failure of the event, not of the store.
+      if (claim !== true) await run(() => Promise.reject(claim));
+      const origin = [this.consumer, ids.stored[0]];
+      await withOutboxIds(tx, origin, () => run(() => this.handler.run(data, delivery, tx), delivery));
       return true;
     });
     if (isNew) return undefined;
     const { id: derive } = this.options;
     if (typeof derive === 'function') {
-      const rounded = checkForRoundedKey({ option: 'inbox.id', derive, key: id }, data, delivery.message);
+      const rounded = checkForRoundedKey({ option: 'inbox.id', derive, key: ids.id }, data, delivery.message);
       if (rounded !== undefined) throw rounded;
     }
     const { subject, sequence, redeliveryCount } = delivery.message;

@@ -2,9 +2,10 @@ import { describeError } from '../errors/describe.js';
 import type { ParkedGap } from '../store/event-store.js';
 import { realTimeOf } from '../util/clock.js';
 import { PeriodicTask } from '../util/periodic-task.js';
-import type { GateSetup } from './gated-handler.js';
+import type { GatedHandler, GateSetup } from './gated-handler.js';
 import { inTransaction } from './gated-handler.js';
 import type { ParkedEvents } from './parked-events.js';
+import { pruneInbox } from './prune-inbox.js';
 import { omitRetriedGaps, toVersionName } from './retried-versions.js';
 
 /** Every `store.sweepMs`, dispatches parked events that are due, reports gaps that stay open, and prunes old ids. */
@@ -31,6 +32,7 @@ export class ParkedSweeper {
 
   constructor(
     private readonly setup: GateSetup,
+    private readonly handlers: readonly GatedHandler[],
     private readonly parked: ParkedEvents,
     /** The age at which a gap is reported, by consumer; empty if no handler parks events. */
     private readonly gapWarnMs: ReadonlyMap<string, number>,
@@ -198,16 +200,9 @@ export class ParkedSweeper {
     const { clock } = this.setup;
     if (this.failing || this.pruning !== undefined || clock.nowMs() - this.prunedAtMs < pruneEveryMs) return;
     this.prunedAtMs = clock.nowMs();
-    this.pruning = this.prune()
+    this.pruning = pruneInbox(this.setup.store, this.handlers, () => this.stopped)
       .catch((error: unknown) => this.failed(error))
       .finally(() => (this.pruning = undefined));
-  }
-
-  /** The store removes a batch at a time, so that none of its transactions takes long. */
-  private async prune(): Promise<void> {
-    const { store } = this.setup;
-    const before = Date.now() - store.retentionMs;
-    while (!this.stopped && (await store.prune(before)) > 0);
   }
 }
 

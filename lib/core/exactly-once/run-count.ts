@@ -1,7 +1,8 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { runsSuffix } from '../options/service.js';
 import type { GatedHandler, GateSetup } from './gated-handler.js';
-import { getDeliveryId, inTransaction } from './gated-handler.js';
+import { inTransaction } from './gated-handler.js';
+import { getDeliveryId } from './inbox-ids.js';
 
 /**
  * Counts a handler's runs per event in the event store, because the server's count includes deliveries that failed
@@ -13,10 +14,10 @@ export class RunCount {
 
   constructor(
     private readonly setup: Pick<GateSetup, 'store'>,
-    { service, subject }: Pick<GatedHandler, 'service' | 'subject'>,
+    handler: Pick<GatedHandler, 'service' | 'subject'>,
     private readonly maxDeliveries: number,
   ) {
-    this.consumer = `${service}/${subject}${runsSuffix}`;
+    this.consumer = getRunsConsumer(handler);
   }
 
   /**
@@ -49,6 +50,10 @@ export class RunCount {
     const args = [tx, this.consumer, `${getDeliveryId(message)}#${run}`, Date.now()] as const;
     return store.recordRun === undefined ? store.recordInbox(...args) : store.recordRun(...args);
   }
+}
+
+export function getRunsConsumer({ service, subject }: Pick<GatedHandler, 'service' | 'subject'>): string {
+  return `${service}/${subject}${runsSuffix}`;
 }
 
 type Sent = Omit<DriverMessage, 'ack'>;

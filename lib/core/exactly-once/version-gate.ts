@@ -1,15 +1,17 @@
 import type { HandlerDelivery } from '../delivery/run.js';
+import { ReusedVersionError } from '../errors/delivery.js';
 import type { UnusableKeyError } from '../errors/delivery.js';
 import { EventStoreError } from '../errors/stores-and-tools.js';
 import type { ResolvedVersionOptions } from '../options/exactly-once.js';
 import type { Advance, ParkedEvent, VersionedEntity } from '../store/event-store.js';
-import type { GatedHandler, GateSetup, EarlyEvents } from './gated-handler.js';
+import { withOutboxIds } from '../store/outbox-ids.js';
+import type { GatedHandler, GateSetup, EarlyEvents, TransactionWork } from './gated-handler.js';
 import { getEntity, inTransaction } from './gated-handler.js';
 import { ParkedSource } from './parked-events.js';
 import type { ParkedEvents } from './parked-events.js';
 import { toVersionName } from './retried-versions.js';
-import type { ReusedVersions } from './reused-versions.js';
 import { checkForRoundedKey } from './rounded-keys.js';
+import { computeDigest, isReusedVersion } from './version-digest.js';
 
 /**
  * Applies each version of an entity exactly once, in order. The new version is stored in the same transaction as the
@@ -24,14 +26,13 @@ export class VersionGate {
     private readonly options: ResolvedVersionOptions,
     private readonly early: EarlyEvents,
     private readonly parked: ParkedEvents,
-    private readonly reused: ReusedVersions,
   ) {}
 
   /** Resolves when the event may be acked: it was applied, now or earlier, or it is parked. */
   async handle(data: unknown, delivery: HandlerDelivery): Promise<'skipped' | undefined> {
     const { source } = delivery;
     if (source instanceof ParkedSource) return this.handleParked(source, data, delivery);
-    const entity = getEntity(this.options, this.handler.service, data, delivery.message);
+    const entity = withDigest(getEntity(this.options, this.handler.service, data, delivery.message), data, delivery);
     let outcome;
     try {
       outcome = await this.applyOrPark(entity, data, delivery);
@@ -41,13 +42,9 @@ export class VersionGate {
     }
     if (outcome === 'parked') return 'skipped';
     if (outcome === 'stale') {
-      const rounded = this.checkKey(entity, data, delivery);
-      if (rounded !== undefined) throw rounded;
-      this.reused.check(entity, delivery, this.handler.name);
       this.skipStale(entity, delivery.message);
       return 'skipped';
     }
-    this.reused.record(entity, delivery);
     // Committed: if the process dies now, only the ack has to be sent again.
     delivery.ack();
     this.early.applied(entity);
@@ -63,11 +60,9 @@ export class VersionGate {
   ): Promise<'skipped' | undefined> {
     const { consumer, stream, key, version, subject, sequence } = source.parked;
     const { first, mode, unknownKey } = this.options;
-    const entity = { consumer, stream, key, version, first, mode, unknownKey };
+    const entity = withDigest({ consumer, stream, key, version, first, mode, unknownKey }, data, delivery);
     const outcome = await this.applyParked(entity, source.parked.attempts, data, delivery);
     if (outcome === 'early' || outcome === 'elsewhere') return 'skipped';
-    if (isNext(outcome)) this.reused.record(entity, delivery);
-    else this.reused.check(entity, delivery, this.handler.name);
     const attributes = { subject, sequence, handler: this.handler.name, stream, key, version };
     this.setup.emit({ type: 'unparked', ...attributes, outcome: isNext(outcome) ? 'counted' : 'stale' });
     this.early.applied(source.parked);
@@ -94,13 +89,9 @@ export class VersionGate {
         // If it has failed in another process while it waited here, it is due only after the delay of that failure.
         // A failure with `countsAsAttempt: false` changes only the date.
         const hasFailed = taken.attempts > attempts || taken.notBeforeMs > clock.epochMs();
-        const outcome = hasFailed ? 'early' : await store.advance(tx, entity);
+        const outcome = hasFailed ? 'early' : await this.advance(entity, data, delivery)(tx, run);
         found.isEarly = outcome === 'early';
         if (found.isEarly) throw new StillEarly();
-        if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx), delivery);
-        const rounded = outcome === 'stale' ? this.checkKey(entity, data, delivery) : undefined;
-        // Through `run`, so that it counts as a failure of the event, not of the store.
-        if (rounded !== undefined) await run(() => Promise.reject(rounded));
         return outcome;
       });
     } catch (error) {
@@ -119,11 +110,11 @@ export class VersionGate {
     data: unknown,
     delivery: HandlerDelivery,
   ): Promise<Exclude<Advance, 'early'> | 'parked'> {
-    const { clock } = this.setup;
+    const { store, clock } = this.setup;
     const parkAtMs = clock.nowMs() + this.options.waitMs;
     let isRefused = false;
     for (let nextPollMs = pollMs; ;) {
-      const outcome = await this.apply(entity, data, delivery);
+      const outcome = await inTransaction(store, 'count an event', this.advance(entity, data, delivery));
       if (outcome !== 'early') return outcome;
       const leftMs = this.stopped ? 0 : parkAtMs - clock.nowMs();
       if (leftMs > 0 || isRefused) delivery.releaseConnection?.();
@@ -142,25 +133,42 @@ export class VersionGate {
     }
   }
 
-  private apply(entity: VersionedEntity, data: unknown, delivery: HandlerDelivery): Promise<Advance> {
+  /** The work of a transaction that runs the handler if the version is next, and fails if a stale event is no copy. */
+  private advance(entity: VersionedEntity, data: unknown, delivery: HandlerDelivery): TransactionWork<Advance> {
     const { store } = this.setup;
-    return inTransaction(store, 'count an event', async (tx, run) => {
+    const { consumer, stream, key, version } = entity;
+    return async (tx, run) => {
       const outcome = await store.advance(tx, entity);
-      if (isNext(outcome)) await run(() => this.handler.run(data, delivery, tx), delivery);
+      if (isNext(outcome)) {
+        const origin = [consumer, stream, key, version];
+        await withOutboxIds(tx, origin, () => run(() => this.handler.run(data, delivery, tx), delivery));
+      } else if (outcome === 'stale') {
+        const error =
+          this.checkKey(entity, data, delivery) ?? checkDigest(entity, await store.readDigest?.(tx, entity), delivery);
+        // Through `run`, so that it counts as a failure of the event, not of the store.
+        if (error !== undefined) await run(() => Promise.reject(error));
+      }
       return outcome;
-    });
+    };
   }
 
   private async park(entity: VersionedEntity, data: unknown, delivery: HandlerDelivery): Promise<boolean> {
     const { message } = delivery;
     const { store, emit } = this.setup;
     const event = this.toParked(entity, message);
-    const isParked = await inTransaction(store, 'park an early event', (tx) => store.park(tx, event, entity.first));
+    let storedDigest: string | undefined;
+    const onExisting = ({ subject, headerText, payload }: ParkedEvent): void => {
+      storedDigest = computeDigest(entity.version, { subject, headerText, data: payload });
+    };
+    const isParked = await inTransaction(store, 'park an early event', (tx) => {
+      storedDigest = undefined;
+      return store.park(tx, event, entity.first, onExisting);
+    });
     if (!isParked) return false;
     const rounded = this.checkKey(entity, data, delivery);
     if (rounded !== undefined && !(await this.isStored(event))) throw rounded;
-    // The store keeps the first event that is parked with a version.
-    if (!this.reused.check(entity, delivery, this.handler.name)) this.reused.record(entity, delivery);
+    const reused = checkDigest(entity, storedDigest, delivery);
+    if (reused !== undefined) throw reused;
     const { subject, sequence } = message;
     const { stream, key, version } = entity;
     emit({ type: 'parked', subject, sequence, handler: this.handler.name, stream, key, version });
@@ -213,6 +221,20 @@ export class VersionGate {
     const attributes = { subject, sequence, handler: this.handler.name, deliveries: redeliveryCount + 1 };
     this.setup.emit({ type: 'deliverySkipped', ...attributes, reason: 'stale', counted: { stream, key, version } });
   }
+}
+
+function withDigest(entity: VersionedEntity, data: unknown, { message, headers }: HandlerDelivery): VersionedEntity {
+  return { ...entity, digest: computeDigest(entity.version, message, { headers, data }) };
+}
+
+function checkDigest(
+  entity: VersionedEntity,
+  stored: string | undefined,
+  { message }: HandlerDelivery,
+): ReusedVersionError | undefined {
+  if (!isReusedVersion(entity, stored)) return undefined;
+  const { stream, key, version } = entity;
+  return new ReusedVersionError(message.subject, message.sequence, { stream, key, version });
 }
 
 function isNext(outcome: Advance): outcome is 'next' | 'nextAndParked' {

@@ -7,7 +7,7 @@ export const versionModes = ['every', 'latest'] as const;
 /** Whether a handler gets every version of an entity in order, or any version above the stored one. @publicApi */
 export type VersionMode = (typeof versionModes)[number];
 
-/** The longest stream, key or event id that is stored. Unit: characters. */
+/** The longest stream or key. A longer event id is stored as a hash. Unit: characters. */
 export const maxKeyLength = 200;
 
 const idExpected = '"header", "delivery" or a function (data) => string | number';
@@ -83,8 +83,8 @@ export type ResolvedVersionOptions = Resolved<VersionOptions>;
  */
 export class InboxOptions {
   /**
-   * `'header'` uses the `id` of the publish. A function takes it from the payload, and returns 1 to 200 characters
-   * or an integer.
+   * `'header'` uses the `id` of the publish. A function takes it from the payload, and returns a string or an
+   * integer.
    * `'delivery'` uses subject, sequence and timestamp, which detects redeliveries but not an event published twice.
    */
   @ExpectGiven(idExpected)

@@ -77,8 +77,8 @@ export class OutboxMonitor {
     const backlog = {
       cause: `the outbox is ${Math.round(oldestMs / 1_000)} s behind, with ${formatCount(waiting, 'event')} waiting`,
       remedy:
-        this.setup.hasRelay === false
-          ? 'this process has outboxRelay: false, so check that another instance runs the relay and reaches the broker'
+        this.setup.hasRelay?.() === false
+          ? 'this process runs no relay (outboxRelay: false, or an application context), so check that another instance does and reaches the broker'
           : 'check the broker',
     };
     this.update('refused', refused > 0 ? refusal : undefined);
@@ -110,7 +110,7 @@ interface OutboxMonitorSetup {
   /** The clock by which events age, if a test can advance it. */
   readonly eventClock?: Clock;
   /** False if only other instances publish the events. */
-  readonly hasRelay?: boolean;
+  readonly hasRelay?: () => boolean;
   /** Why the relay's last round failed. */
   readonly getFailure: () => string | undefined;
   readonly logger: { log(text: string): void; warn(text: string): void };

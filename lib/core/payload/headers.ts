@@ -58,10 +58,18 @@ export interface StanEmitOptions {
 export const headersPrefix = 'stan-headers/1?';
 
 /**
- * Tells apart the occurrences of a delayed outbox event whose id is used again, as by a recurring timer. JetStream would
- * drop them as duplicates. It is not a legal header name, so decoders drop it and handlers never see or forward it.
+ * Tells apart the occurrences of a delayed event whose id is used again, which JetStream or an inbox would drop as duplicates.
+ * It is not a legal header name, so decoders drop it and handlers never see or forward it.
  */
 export const dueTimeField = '_due';
+
+const dueTimePattern = new RegExp(`[?&]${dueTimeField}=(\\d{1,16})(?:&|$)`);
+
+/** The due time in the text form of a delayed event's headers. Unit: milliseconds since 1970. */
+export function readDueTime(headerText: string): number | undefined {
+  const digits = dueTimePattern.exec(headerText)?.[1];
+  return digits === undefined ? undefined : Number(digits);
+}
 
 /** Marks an event that a schedule has published, with its expression and time zone. Like `_due`, it is no header. */
 export const cronField = '_cron';

@@ -1,33 +1,51 @@
-/**
- * Decides which ids a store may prune from an inbox that other services may share. It prunes the ids of the consumers that it has
- * recorded for by its own retention. Any other id, such as that of a service that no longer runs, stays for the longest retention
- * among the services, and at least for the default.
- */
+/** Decides which ids a store may prune from an inbox that other services may share: only those of its own consumers. */
 export class InboxRetention {
-  /** The consumers for which this store has recorded an id. */
-  readonly consumers = new Set<string>();
+  private readonly consumers = new Set<string>();
+  /** No own id is older. Without this bound, every pass would read all ids that other services keep for longer. */
+  private oldestMs = 0;
 
   constructor(private readonly store: { readonly retentionMs: number }) {}
 
-  /**
-   * The id, under {@link retentionConsumer}, that announces a retention above the default. It changes daily and is pruned like any
-   * other, so the announcement lasts as long as the ids that it protects.
-   */
-  getAnnouncement(now: number): string | undefined {
-    const { retentionMs } = this.store;
-    return retentionMs > defaultRetentionMs ? `${retentionMs}/${Math.floor(now / dayMs)}` : undefined;
+  /** Called for each id that the store records. */
+  add(consumer: string, handledAtMs = Infinity): void {
+    this.oldestMs = this.consumers.has(consumer) ? Math.min(this.oldestMs, Math.floor(handledAtMs)) : 0;
+    this.consumers.add(consumer);
   }
 
-  /** The time before which the ids of all consumers may be pruned. */
-  getSharedCutoff(handledBefore: number, announcements: readonly string[]): number {
-    const { retentionMs } = this.store;
-    const longest = announcements.reduce((max, id) => Math.max(max, parseInt(id, 10) || 0), defaultRetentionMs);
-    return handledBefore - Math.max(0, longest - retentionMs);
+  /** @param remove - deletes some of the consumers' ids that were recorded from `fromMs` on and have expired */
+  async prune(
+    handledBefore: number,
+    consumers: readonly string[],
+    remove: (consumers: readonly string[], fromMs: number) => Promise<number>,
+  ): Promise<number> {
+    for (const consumer of consumers) this.add(consumer);
+    const { size } = this.consumers;
+    const removed = size === 0 ? 0 : await remove([...this.consumers], this.oldestMs);
+    if (removed === 0 && size === this.consumers.size)
+      this.oldestMs = Math.max(0, Math.min(Math.floor(handledBefore), Date.now()) - lateCommitMs);
+    return removed;
+  }
+
+  /** Whether the inbox needs the {@link retentionRecord}. */
+  get needsAnnouncement(): boolean {
+    return this.store.retentionMs > thirtyDaysMs;
   }
 }
 
-export const retentionConsumer = '_retention';
+/** How long the runs of an event are counted. */
+export function getRunRetentionMs({ retentionMs }: { readonly retentionMs: number }): number {
+  return Number.isFinite(retentionMs) ? retentionMs : thirtyDaysMs;
+}
 
 const dayMs = 86_400_000;
 
-const defaultRetentionMs = 30 * dayMs;
+const thirtyDaysMs = 30 * dayMs;
+
+/** An id becomes visible at its commit, which may be this much later than its time. */
+const lateCommitMs = 3_600_000;
+
+/**
+ * A service on 1.x prunes the ids of all services after 30 days, or after the most milliseconds that an id of this consumer begins
+ * with. This one announces 100 years.
+ */
+export const retentionRecord = { consumer: '_retention', id: `${36_500 * dayMs}/0` } as const;

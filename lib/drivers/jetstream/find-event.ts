@@ -1,9 +1,7 @@
 import { nsPerMs } from '../../core/util/clock.js';
 import { decodeHeaders, unlessMissing } from './jetstream-api.js';
 import type { EventSelector, JetStreamApi } from './jetstream-api.js';
-import { timestampName } from './nats-headers.js';
-
-const timestampHeader = new RegExp(`^${timestampName}: (\\d+)`, 'm');
+import { readStanTimestampNs } from './nats-headers.js';
 
 /** Events of one subject, between two sequences. */
 interface EventRange {
@@ -59,7 +57,7 @@ async function find(api: JetStreamApi, stream: string, which: EventSelector): Pr
   if (event === undefined) return undefined;
   const { seq, time } = event.message;
   const headers = decodeHeaders(event);
-  const timestampNs = timestampHeader.exec(headers)?.[1];
-  const storedAtMs = timestampNs === undefined ? Date.parse(time) : Number(timestampNs) / nsPerMs;
+  const timestampNs = readStanTimestampNs(headers);
+  const storedAtMs = timestampNs === undefined ? Date.parse(time) : timestampNs / nsPerMs;
   return { sequence: seq, storedAtMs, headers };
 }

@@ -29,6 +29,14 @@ export function readTtlMs(block: string): number | undefined {
  */
 export const timestampName = 'Stan-Timestamp';
 
+const timestampLine = new RegExp(`\\r\\n${timestampName}: *(\\d{1,20})\\r\\n`);
+
+/** The value of {@link timestampName} in a block of headers. */
+export function readStanTimestampNs(block: string): number | undefined {
+  const digits = timestampLine.exec(block)?.[1];
+  return digits === undefined ? undefined : Number(digits);
+}
+
 /** The `Nats-Msg-Id` that every release gives an event without an id of its own. */
 const generatedId = /^[0-9a-f]{32}\.\d+$/;
 

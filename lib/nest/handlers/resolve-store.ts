@@ -4,6 +4,7 @@ import { assertBackoffWithin } from '../../core/options/backoff.js';
 import { isEventStore } from '../../core/options/server-and-client.js';
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
+import { getRunRetentionMs } from '../../core/store/retention.js';
 import type { SubscribableHandler } from './subscribable-handler.js';
 
 /**
@@ -49,7 +50,11 @@ export function resolveCronStore(
 /** With `inbox` or `version`, the event store counts the runs of an event. */
 export function assertRunsAreKept({ name, options }: SubscribableHandler, store: StanEventStore | undefined): void {
   if (options.backoffMs === undefined || store?.recordRun === undefined) return;
-  const limit = { name: 'retentionMs of the store', ms: store.retentionMs, effect: 'the backoff would start over' };
+  const limit = {
+    name: 'retentionMs of the store (for runs, 30 days by default)',
+    ms: getRunRetentionMs(store),
+    effect: 'the backoff would start over',
+  };
   assertBackoffWithin(options.backoffMs, limit, name);
 }
 

@@ -45,9 +45,9 @@ export interface StanServiceOptions extends Partial<StanServerOptions>, Partial<
    */
   readonly outbox?: boolean;
   /**
-   * With `false`, this process can add events to the outbox, but leaves publishing them to the other instances of the service.
-   * Set it in scripts, which may not have the service's broker. Health still reports events that wait too long.
-   * @defaultValue true
+   * Whether this process publishes the outbox's events. With `false` it can add events, and leaves them to the other instances of
+   * the service. While this is unset, an application context, such as a script, runs no relay and its `add()` rejects.
+   * @defaultValue true, except in an application context
    */
   readonly outboxRelay?: boolean;
 }
@@ -64,7 +64,7 @@ export interface ServiceSettings {
   readonly server: StanServerOptions;
   readonly client: StanClientOptions;
   readonly hasOutbox: boolean;
-  readonly hasRelay: boolean;
+  readonly outboxRelay: boolean | undefined;
   /** The names of unset variables, for the message of a failed connection. */
   readonly missing: readonly string[];
 }
@@ -103,7 +103,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
   const clientId = own.clientId ?? defaultClientId(service, env);
   const id = typeof clientId === 'function' ? once(clientId) : clientId;
   const isPodName = own.clientId === undefined && typeof clientId === 'string';
-  const { outbox: hasOutbox = false, outboxRelay = true } = readKnownOptions(OwnServiceOptions, options, { owner });
+  const { outbox: hasOutbox = false, outboxRelay } = readKnownOptions(OwnServiceOptions, options, { owner });
   // The server and the outbox have to get the same store.
   const store = hasOutbox && typeof own.store === 'function' ? { store: once(own.store) } : {};
   const all = { ...own, ...address, ...store };
@@ -117,7 +117,7 @@ export async function resolveSettings(options: Partial<StanServiceOptions>): Pro
     },
     client: { ...pick(all, clientOptionGroups), clientId: toPublisherId(id), ...publisherIdSource },
     hasOutbox,
-    hasRelay: outboxRelay,
+    outboxRelay,
     missing: findMissingVariables(own, driver, env),
   };
 }

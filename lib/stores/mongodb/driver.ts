@@ -133,6 +133,15 @@ export function ignoreCode(...codes: readonly number[]): (error: unknown) => voi
   };
 }
 
+/** Finds none for a user who may not list collections. */
+export async function findMissingCollections(database: MongoDatabase, names: readonly string[]): Promise<string[]> {
+  if (names.length === 0) return [];
+  const command = { listCollections: 1, nameOnly: true, filter: { name: { $in: names } } };
+  const reply = await database.command(command).catch(ignoreCode(unauthorized));
+  const found = (reply?.['cursor'] as { readonly firstBatch?: readonly MongoDocument[] } | undefined)?.firstBatch;
+  return found === undefined ? [] : names.filter((name) => !found.some((collection) => collection['name'] === name));
+}
+
 /** A duplicate key among the store's own records means that another transaction was faster, so this one is retried. */
 export function loseRace(error: unknown): never {
   const { addErrorLabel } = error as { addErrorLabel?: (label: string) => void };

@@ -2,6 +2,7 @@ import { Logger } from '@nestjs/common';
 import { NoReplicaSetError, StoreReadOnlyError, StoreSchemaError } from '../../core/errors/stores-and-tools.js';
 import { getDefaults, readOptionGroup } from '../../core/options/read-options.js';
 import { CommitListeners } from '../../core/outbox/commit-listeners.js';
+import { createDroppedError } from '../../core/store/dropped-tables.js';
 import { StanEventStore } from '../../core/store/event-store.js';
 import type {
   Advance,
@@ -15,12 +16,21 @@ import type {
   VersionedEntity,
 } from '../../core/store/event-store.js';
 import type { OutboxStore } from '../../core/store/outbox-store.js';
-import { InboxRetention, retentionConsumer } from '../../core/store/retention.js';
+import { InboxRetention, retentionRecord } from '../../core/store/retention.js';
 import type { StoreAdmin } from '../../core/store/store-admin.js';
 import { pollTimeoutMs, scanTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
-import { duplicateKey, getCollection, hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
+import {
+  duplicateKey,
+  findMissingCollections,
+  getCollection,
+  hasCode,
+  ignoreCode,
+  loseRace,
+  namespaceExists,
+  unauthorized,
+} from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
 import { MongoOutbox } from './outbox.js';
@@ -51,7 +61,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
   ) {
     super();
     const given = readOptionGroup(MongoEventStoreOptions, options, { owner: 'MongoEventStore' });
-    this.options = { ...getDefaults(MongoEventStoreOptions), ...given };
+    this.options = { ...getDefaults(MongoEventStoreOptions), retentionMs: Infinity, ...given };
     this.transactions = new Transactions(mongo, this.options.lockWaitMs);
     this.retentionMs = this.options.retentionMs;
     this.sweepMs = this.options.sweepMs;
@@ -146,7 +156,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
 
   private async insertInboxId(session: Session, consumer: string, messageId: string, now: number): Promise<boolean> {
     const inbox = await this.collection('inbox');
-    this.retention.consumers.add(consumer);
+    this.retention.add(consumer, now);
     const _id = { consumer, id: messageId };
     const by = this.transactions.getMark(session);
     if (!(await insertIfMissing(inbox, { _id }, { handledAt: Math.round(now), by }, session))) return false;
@@ -164,7 +174,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     now: number,
   ): Promise<string[]> {
     const inbox = await this.collection('inbox');
-    this.retention.consumers.add(consumer);
+    this.retention.add(consumer, now);
     const toFilter = (ids: readonly string[]) => ({ _id: { $in: ids.map((id) => ({ consumer, id })) } });
     // Read first, since inserting a duplicate key would abort the transaction.
     const found = await inbox.find(toFilter(messageIds), { session, projection: { _id: 1 } }).toArray();
@@ -186,7 +196,8 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     const { version, first, mode, unknownKey } = entity;
     const _id = entityId(entity);
     const by = this.transactions.getMark(session);
-    const change = { $set: { version, by } };
+    const digest = entity.digest ?? null;
+    const change = { $set: { version, by, digest } };
     if (mode === 'every' && version > first) {
       // An early event matches no document, so it does not conflict with its predecessor's transaction.
       const found = await versions.findOneAndUpdate({ _id, version: version - 1 }, change, { session });
@@ -197,7 +208,7 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     if (stored === null) {
       if (mode === 'every' && version > first && unknownKey === 'first') return 'early';
       const begin = async (): Promise<Advance> => {
-        await insert(versions, { _id, version, parkedTo: -1, parks: 0, by }, session);
+        await insert(versions, { _id, version, parkedTo: -1, parks: 0, by, digest }, session);
         return this.advanced(session, entity, { parkedTo: -1 });
       };
       // A concurrent transaction may be creating the same entity with another version.
@@ -209,7 +220,18 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return this.advanced(session, entity, stored);
   }
 
-  override park(session: Session, parked: ParkedEvent, first: number): Promise<boolean> {
+  override async readDigest(session: Session, entity: EntityVersion): Promise<string | undefined> {
+    const versions = await this.collection('versions');
+    const digest = (await versions.findOne({ _id: entityId(entity) }, { session }))?.['digest'];
+    return typeof digest === 'string' ? digest : undefined;
+  }
+
+  override park(
+    session: Session,
+    parked: ParkedEvent,
+    first: number,
+    onExisting?: (existing: ParkedEvent) => void,
+  ): Promise<boolean> {
     return this.transactions.tryFirst(session, false, async () => {
       const [versions, events] = [await this.collection('versions'), await this.collection('parked')];
       const _id = entityId(parked);
@@ -222,7 +244,9 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
         if (isKnown || version <= first) return false;
         await insert(versions, { _id, version: first - 1, parkedTo: version, parks: 1 }, session);
       }
-      await insertIfMissing(events, toVersionFilter(parked), toDocument(parked), session);
+      if (await insertIfMissing(events, toVersionFilter(parked), toDocument(parked), session)) return true;
+      const existing = await events.findOne(toVersionFilter(parked), { session });
+      if (existing !== null) onExisting?.(toParkedEvent(existing));
       return true;
     });
   }
@@ -348,22 +372,25 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return (await events.updateMany(entityId(entity), { $set: { notBeforeMs: 0 } }, { session })).matchedCount;
   }
 
-  override async prune(handledBefore: number): Promise<number> {
-    const inbox = await this.collection('inbox', pollTimeoutMs);
-    const announcement = this.retention.getAnnouncement(Date.now());
-    if (announcement !== undefined) {
-      const _id = { consumer: retentionConsumer, id: announcement };
-      const update = { $setOnInsert: { handledAt: Date.now() } };
-      await inbox.updateOne({ _id }, update, { upsert: true });
+  override prune(handledBefore: number, named: readonly string[] = []): Promise<number> {
+    return this.retention.prune(handledBefore, named, (consumers, fromMs) =>
+      this.removeIds({ handledAt: { $gte: fromMs, $lt: handledBefore }, '_id.consumer': { $in: consumers } }),
+    );
+  }
+
+  override async pruneRuns(handledBefore: number, consumers: readonly string[]): Promise<number> {
+    if (this.retention.needsAnnouncement) {
+      const inbox = await this.collection('inbox', pollTimeoutMs);
+      await inbox.updateOne({ _id: retentionRecord }, { $setOnInsert: { handledAt: Date.now() } }, { upsert: true });
     }
-    const announced = await inbox.find({ _id: toInboxRange(retentionConsumer) }).toArray();
-    const ids = announced.map(({ _id }) => (_id as { readonly id: string }).id);
-    const cutoff = this.retention.getSharedCutoff(handledBefore, ids);
-    const own = (cutoff < handledBefore ? [...this.retention.consumers] : []).map((consumer) => ({
-      _id: toInboxRange(consumer),
-      handledAt: { $lt: handledBefore },
-    }));
-    const filter = { $or: [{ handledAt: { $lt: cutoff } }, ...own] };
+    if (consumers.length === 0) return 0;
+    // Runs are few and old ids are many, so `$expr` makes MongoDB search by consumer instead of by time.
+    const ranges = consumers.map((consumer) => ({ _id: toInboxRange(consumer) }));
+    return this.removeIds({ $or: ranges, $expr: { $lt: [{ $add: ['$handledAt', 0] }, handledBefore] } });
+  }
+
+  private async removeIds(filter: object): Promise<number> {
+    const inbox = await this.collection('inbox', pollTimeoutMs);
     const old = await inbox
       .find(filter, { projection: { _id: 1 } })
       .limit(pruneLimit)
@@ -406,6 +433,11 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     const [newest] = await migrations.find({}).sort({ _id: -1 }).limit(1).toArray();
     const found = Number(newest?.['_id'] ?? 0);
     if (found > newestMigration) throw new StoreSchemaError(this.options.prefix, 0, found);
+    const { prefix } = this.options;
+    // Creating an index would also create its collection again.
+    const names = found === 0 ? [] : ['inbox', 'parked', 'versions'].map((name) => `${prefix}.${name}`);
+    const dropped = await findMissingCollections(database, names);
+    if (dropped.length > 0) throw createDroppedError(prefix, dropped, `drop "${prefix}.migrations" too`);
     if (found < newestMigration) await this.createCollections(database);
     // Restores dropped indexes and adds new ones. The user may lack the privilege; the store then works, only slower.
     else await this.createIndexes().catch(() => undefined);

@@ -3,12 +3,13 @@ import { randomUUID } from 'node:crypto';
 
 import { NoTransactionError } from '../../core/errors/delivery.js';
 import { describeValue } from '../../core/errors/describe.js';
+import { createDroppedError } from '../../core/store/dropped-tables.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
 import { scanTimeoutMs, storeTimeoutMs } from '../../core/store/store-timeout.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { StanMongo } from './adapters.js';
 import { foundDocument } from './documents.js';
-import { hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
+import { findMissingCollections, hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
 import type { MongoAddress, MongoDatabase, MongoSession } from './driver.js';
 import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
 import type { OutboxCollections } from './outbox-collections.js';
@@ -30,6 +31,13 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     const { client, database } = await this.setup.mongo.connect();
     this.hosts = formatHosts((client as { readonly options?: MongoAddress }).options);
     const { events, keys, leases } = await this.getCollections();
+    // The leases are created after the events, so they show that the outbox has existed.
+    const missing = await findMissingCollections(database as MongoDatabase, [
+      events.collectionName,
+      leases.collectionName,
+    ]);
+    if (missing.length === 1 && missing[0] === events.collectionName)
+      throw createDroppedError(this.setup.prefix, missing, `drop "${leases.collectionName}" too`);
     // Two transactions that create the same collection would conflict.
     for (const { collectionName } of [events, keys, leases])
       await (database as MongoDatabase)

@@ -1,4 +1,4 @@
-import { retentionConsumer } from '../../core/store/retention.js';
+import { retentionRecord } from '../../core/store/retention.js';
 import type { InboxRetention } from '../../core/store/retention.js';
 import { findPipeline, hasBegun } from './pipelining.js';
 import { getCells, toPlaceholders } from './rows.js';
@@ -15,7 +15,7 @@ export class PostgresInbox<Tx> {
 
   async record(tx: Tx, consumer: string, messageId: string, now: number): Promise<boolean> {
     const { schema } = this.sql;
-    this.retention.consumers.add(consumer);
+    this.retention.add(consumer, now);
     const [recorded] = await this.sql.query(
       tx,
       nameStatement(`INSERT INTO ${schema}.inbox (consumer, message_id, handled_at)
@@ -31,7 +31,7 @@ export class PostgresInbox<Tx> {
 
   async recordMany(tx: Tx, consumer: string, messageIds: readonly string[], now: number): Promise<string[]> {
     const { schema } = this.sql;
-    this.retention.consumers.add(consumer);
+    this.retention.add(consumer, now);
     // The ids travel as JSON text, because the adapters' libraries disagree on how to bind an array.
     const ids = 'json_array_elements_text(CAST(CAST($2 AS text) AS json))';
     const [recorded] = await this.sql.query(
@@ -51,34 +51,35 @@ export class PostgresInbox<Tx> {
     return JSON.parse(newIds) as string[];
   }
 
-  prune(handledBefore: number): Promise<number> {
+  prune(handledBefore: number, named: readonly string[]): Promise<number> {
+    return this.retention.prune(handledBefore, named, (consumers, fromMs) =>
+      // Without ORDER BY this would scan the whole table, since the statistics still count the ids that were deleted after the
+      // last ANALYZE.
+      this.remove(
+        `handled_at < $1 AND handled_at >= $2 AND consumer IN (${toPlaceholders(consumers, 3)}) ORDER BY handled_at`,
+        [Math.round(handledBefore), fromMs, ...consumers],
+      ),
+    );
+  }
+
+  async pruneRuns(handledBefore: number, consumers: readonly string[]): Promise<number> {
+    if (this.retention.needsAnnouncement) {
+      const insert = `INSERT INTO ${this.sql.schema}.inbox (consumer, message_id, handled_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`;
+      await this.sql.poll((query) => query(insert, [retentionRecord.consumer, retentionRecord.id, Date.now()]));
+    }
+    if (consumers.length === 0) return 0;
+    // Runs are few and old ids are many, so "+ 0" makes Postgres search by consumer instead of by time.
+    const condition = `handled_at + 0 < $1 AND consumer IN (${toPlaceholders(consumers, 2)}) ORDER BY consumer`;
+    return this.remove(condition, [Math.round(handledBefore), ...consumers]);
+  }
+
+  private async remove(condition: string, values: readonly unknown[]): Promise<number> {
     const table = `${this.sql.schema}.inbox`;
-    return this.sql.poll(async (query) => {
-      const announcement = this.retention.getAnnouncement(Date.now());
-      if (announcement !== undefined) {
-        const insert = `INSERT INTO ${table} (consumer, message_id, handled_at) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`;
-        await query(insert, [retentionConsumer, announcement, Date.now()]);
-      }
-      const announced = await query(`SELECT message_id FROM ${table} WHERE consumer = $1`, [retentionConsumer]);
-      const cutoff = this.retention.getSharedCutoff(handledBefore, announced.flatMap(getCells).map(String));
-      const remove = async (before: number, consumers: readonly string[]): Promise<number> => {
-        const only = consumers.length === 0 ? '' : `AND consumer IN (${toPlaceholders(consumers, 2)})`;
-        const rows = await query(
-          // Deletes by ctid, because a join would scan the whole table for each batch. So would the subquery without
-          // ORDER BY, since the statistics still count the ids that were deleted after the last ANALYZE.
-          `DELETE FROM ${table} WHERE ctid = ANY(ARRAY(
-             SELECT ctid FROM ${table} WHERE handled_at < $1 ${only}
-              ORDER BY handled_at LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
-           RETURNING 1 AS removed`,
-          [Math.round(before), ...consumers],
-        );
-        return rows.length;
-      };
-      const own = [...this.retention.consumers];
-      return (
-        (await remove(cutoff, [])) + (cutoff < handledBefore && own.length > 0 ? await remove(handledBefore, own) : 0)
-      );
-    });
+    // Deletes by ctid, because a join would scan the whole table for each batch.
+    const text = `DELETE FROM ${table} WHERE ctid = ANY(ARRAY(
+                    SELECT ctid FROM ${table} WHERE ${condition} LIMIT ${pruneLimit} FOR UPDATE SKIP LOCKED))
+                  RETURNING 1 AS removed`;
+    return (await this.sql.poll((query) => query(text, values))).length;
   }
 }
 

@@ -28,9 +28,9 @@ export const marksIndex = 'parked_due';
 export const indexNames: readonly string[] = ['inbox_handled_at', 'parked_early', marksIndex];
 
 /**
- * Statements that create missing indexes and a `due` mark on parked events whose predecessor has been applied, so that
- * the sweep reads only those. They have no migration number: a trigger maintains the marks, so every release works with
- * and without them.
+ * Statements that create missing indexes, the `digest` of an entity's last event, and a `due` mark on parked events whose
+ * predecessor has been applied, so that the sweep reads only those. They have no migration number: a trigger maintains the marks,
+ * and a digest names its version, so every release works with and without them.
  */
 export function markStatements(schema: string): string[] {
   const name = quoted(schema);
@@ -70,6 +70,10 @@ export function markStatements(schema: string): string[] {
     ),
     createIndex('parked_early', 'parked (consumer, parked_at) INCLUDE (stream, key, version) WHERE NOT due'),
     createIndex(marksIndex, 'parked (consumer, not_before) INCLUDE (stream, parked_at) WHERE due'),
+    unless(
+      `pg_attribute WHERE attrelid = CAST('${name}.versions' AS regclass) AND attname = 'digest'`,
+      `ALTER TABLE ${name}.versions ADD COLUMN digest text`,
+    ),
   ].map(locked);
 }
 

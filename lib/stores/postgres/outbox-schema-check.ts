@@ -1,6 +1,5 @@
-import { Logger } from '@nestjs/common';
-
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
+import { createDroppedError } from '../../core/store/dropped-tables.js';
 import type { Query } from './background-sql.js';
 import { DatabaseError, insufficientPrivilege } from './database-error.js';
 import { quoted, schemaStatement } from './migrations.js';
@@ -25,6 +24,9 @@ export async function prepareOutboxSchema(query: Query, schema: string, mayCreat
   if (missing.length > 0) {
     const lacks = `lacks the ${found.has('table outbox') ? missing.join(' and the ') : 'tables'} of the outbox`;
     const runMigration = 'run PostgresEventStore.migrationSql({ outbox: true })';
+    // Schema tools drop tables but not functions.
+    if (!found.has('table outbox') && found.has('function outbox_add'))
+      throw createDroppedError(schema, ['outbox'], runMigration);
     if (!mayCreate) throw fail(`${lacks}; ${runMigration} or set migrate: 'auto'`);
     try {
       for (const statement of [schemaStatement(schema), ...outboxStatements(schema)]) await query(statement, []);
@@ -33,11 +35,6 @@ export async function prepareOutboxSchema(query: Query, schema: string, mayCreat
       const grant = 'grant this role SELECT, INSERT, UPDATE and DELETE on its tables';
       throw fail(`${lacks} (${error.message}); ${runMigration} as its owner, and ${grant}`, error);
     }
-    if (!found.has('table outbox') && found.has('function outbox_add'))
-      new Logger('PostgresEventStore').warn(
-        `the table "outbox" of the schema "${schema}" had been dropped, and its events are lost. It was created again. ` +
-          'If a schema tool such as MikroORM dropped it, make that tool ignore the schema',
-      );
     found = await list();
   }
 

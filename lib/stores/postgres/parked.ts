@@ -26,7 +26,12 @@ export class PostgresParked<Tx> {
     private readonly tables: Tables<Tx>,
   ) {}
 
-  async park(tx: Tx, parked: ParkedEvent, first: number): Promise<boolean> {
+  async park(
+    tx: Tx,
+    parked: ParkedEvent,
+    first: number,
+    onExisting?: (existing: ParkedEvent) => void,
+  ): Promise<boolean> {
     const { version } = parked;
     const { schema } = this.sql;
     // SKIP LOCKED: the predecessor's transaction may take long, and waiting for it would hold a connection.
@@ -38,7 +43,13 @@ export class PostgresParked<Tx> {
     const last = row === undefined ? first - 1 : Number(getCells(row)[0]);
     if (row === undefined && !(await this.versions.tryCreateEntity(tx, parked, last))) return false;
     if (last >= version - 1) return false;
-    await this.sql.query(tx, ...this.insertParked(parked));
+    if ((await this.sql.query(tx, ...this.insertParked(parked))).length > 0) return true;
+    const existing = await this.sql.query(
+      tx,
+      `SELECT ${parkedColumns} FROM ${schema}.parked WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = $4`,
+      toEntityValues(parked),
+    );
+    if (existing[0] !== undefined) onExisting?.(toParkedEvent(existing[0]));
     return true;
   }
 
@@ -51,7 +62,7 @@ export class PostgresParked<Tx> {
        INSERT INTO ${schema}.parked (consumer, stream, key, version, handler, channel, sequence, stored_at, headers,
                                      payload, parked_at, attempts, not_before)
          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, decode($10, 'base64'), $11, $12, $13)
-         ON CONFLICT DO NOTHING`,
+         ON CONFLICT DO NOTHING RETURNING 1 AS inserted`,
       [
         ...[...toEntityValues(parked), parked.handler, parked.subject, parked.sequence],
         // The value exceeds 2^53, and a driver might format the double in a way that is not a valid bigint.
@@ -201,6 +212,7 @@ export class PostgresParked<Tx> {
   ): Promise<readonly SqlRow[]> {
     return this.sql.poll(async (query) => {
       this.isMarked ||= await this.tables.hasMarks(query);
+      await this.versions.detectDigests(query);
       return query(text(this.isMarked), values);
     }, timeoutMs);
   }

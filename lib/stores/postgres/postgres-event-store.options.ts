@@ -29,12 +29,12 @@ export class PostgresEventStoreOptions {
   @ExpectOneOf(migrateModes)
   readonly migrate?: MigrateMode = 'auto';
   /**
-   * How long the ids of handled events are kept. A duplicate that arrives later is applied again.
-   * Unit: milliseconds, 1 to 9007199254740991. Keep it above the retention of the channels.
-   * @defaultValue 2592000000
+   * How long this service keeps the ids of handled events. A duplicate that arrives later is applied again.
+   * Unit: milliseconds, 1 to 9007199254740991. Keep it above the retention of the channels and the dead letters.
+   * @defaultValue forever
    */
   @ExpectDurationMs({ min: 1, max: Number.MAX_SAFE_INTEGER })
-  readonly retentionMs?: number = 2_592_000_000;
+  declare readonly retentionMs?: number;
   /**
    * How often each process polls for parked and outbox events that are due, or that a crashed process left behind.
    * Unit: milliseconds, 10 to 2147483647.

@@ -1,6 +1,5 @@
-import { Logger } from '@nestjs/common';
-
 import { StoreSchemaError } from '../../core/errors/stores-and-tools.js';
+import { createDroppedError } from '../../core/store/dropped-tables.js';
 import type { StanSql } from './adapters/adapter.js';
 import type { Query } from './background-sql.js';
 import { DatabaseError, insufficientPrivilege } from './database-error.js';
@@ -22,7 +21,7 @@ export class Tables<Tx> {
     private readonly schema: string,
   ) {}
 
-  /** @throws StoreSchemaError if this role may not create a missing table, or a newer release has changed the tables */
+  /** @throws StoreSchemaError if tables were dropped, this role may not create a missing table, or a newer release has changed the tables */
   async create(): Promise<void> {
     await this.sql.transaction((tx) => this.migrate(tx)).catch((error: unknown) => this.explain(error));
     await this.createMarks();
@@ -38,6 +37,18 @@ export class Tables<Tx> {
     return this.hasIndexes(query, [marksIndex]);
   }
 
+  async hasDigests(query: Query): Promise<boolean> {
+    const found = await query(
+      `SELECT 1 AS there
+         FROM pg_catalog.pg_attribute AS a
+         JOIN pg_catalog.pg_class AS t ON t.oid = a.attrelid
+         JOIN pg_catalog.pg_namespace AS n ON n.oid = t.relnamespace
+        WHERE n.nspname = '${this.schema}' AND t.relname = 'versions' AND a.attname = 'digest'`,
+      [],
+    );
+    return found.length > 0;
+  }
+
   private explain(error: unknown): never {
     const isDenied = error instanceof DatabaseError && error.code === insufficientPrivilege;
     throw isDenied ? new StoreSchemaError(this.schema, 1, 0, { cause: error }) : error;
@@ -45,12 +56,11 @@ export class Tables<Tx> {
 
   /** Also restores dropped indexes. After a failure, the next start tries again. */
   private async createMarks(): Promise<void> {
-    if (
-      await this.sql.transaction((tx) =>
-        this.hasIndexes((text, values) => this.sql.query(tx, text, values), indexNames),
-      )
-    )
-      return;
+    const isComplete = await this.sql.transaction(async (tx) => {
+      const query: Query = (text, values) => this.sql.query(tx, text, values);
+      return (await this.hasIndexes(query, indexNames)) && this.hasDigests(query);
+    });
+    if (isComplete) return;
     for (const statement of markStatements(this.schema)) {
       // One short transaction per statement, with a lock timeout, because older instances are using the tables.
       const isDone = this.sql.transaction(async (tx) => {
@@ -66,19 +76,19 @@ export class Tables<Tx> {
   private async migrate(tx: Tx): Promise<void> {
     // Cast to text, because Prisma cannot read a column of type void.
     await this.sql.query(tx, `SELECT CAST(pg_advisory_xact_lock(${migrationLock}) AS text) AS locked`, []);
+    await this.assertNotDropped(tx);
     // A role without DDL privileges can start if the tables are up to date.
     if ((await this.readMigration(tx)) >= newestMigration) return;
-    const dropped = (await this.sql.query(tx, listDroppedTables, [this.schema])).flatMap(getCells);
     for (const statement of migrationStatements(this.schema)) await this.sql.query(tx, statement, []);
-    if (dropped.length > 0)
-      new Logger('PostgresEventStore').warn(
-        `tables of the schema "${this.schema}" had been dropped, and were created again without their records: ` +
-          `"${dropped.join('", "')}". Events may be applied twice, or wait for a version that is lost. ` +
-          'If a schema tool such as MikroORM dropped them, make that tool ignore the schema',
-      );
+  }
+
+  private async assertNotDropped(tx: Tx): Promise<void> {
+    const dropped = (await this.sql.query(tx, listDroppedTables, [this.schema])).flatMap(getCells).map(String);
+    if (dropped.length > 0) throw createDroppedError(this.schema, dropped, 'run PostgresEventStore.migrationSql()');
   }
 
   private async assertMigrated(tx: Tx): Promise<void> {
+    await this.assertNotDropped(tx);
     const found = await this.readMigration(tx);
     if (found < newestMigration) throw new StoreSchemaError(this.schema, found + 1, found);
   }

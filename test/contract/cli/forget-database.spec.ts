@@ -14,7 +14,8 @@ contract('forget --database', (t) => {
       runCommand(t.broker, 'forget', fixture.service, '--database', postgres.url, '--schema', fixture.schema, ...argv);
     const consumers = async () => {
       const { rows } = await postgres.pool.query(`SELECT consumer FROM ${fixture.schema}.inbox ORDER BY message_id`);
-      return rows.map(({ consumer }) => consumer);
+      // The first sweep adds that record, which belongs to no service.
+      return rows.map(({ consumer }) => consumer).filter((consumer) => consumer !== '_retention');
     };
     const others = [`${fixture.service}-v2/placed`, `${fixture.service}/eu/placed`];
     await fixture.store.transaction(async (tx) => {

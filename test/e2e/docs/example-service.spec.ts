@@ -71,7 +71,7 @@ describe('docs/start/example-service.md', () => {
     const paidAt = new Date(Date.now() + 3_600_000);
     await harness.emit('payment:received', { orderId: unpaid, amount: 20, paidAt }, { id: unpaid });
     expect((await harness.emitted('payment:refused')).data).toEqual({ orderId: unpaid, amount: 20 });
-    expect((await harness.emitted('payment:refused')).headers.get('id')).toBe(`refused-${unpaid}`);
+    expect((await harness.emitted('payment:refused')).headers.get('id')).toMatch(/^[\da-f-]{14}8[\da-f-]{21}$/);
   });
 
   it.for([

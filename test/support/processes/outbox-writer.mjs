@@ -37,7 +37,7 @@ async function onMongo({ url: address, name }) {
   };
 }
 
-const module = StanModule.forRoot({ service, servers: url, clusterId, driver, store, outbox: true });
+const module = StanModule.forRoot({ service, servers: url, clusterId, driver, store, outbox: true, outboxRelay: true });
 const app = await NestFactory.createApplicationContext(module, { logger: ['fatal'] });
 const outbox = app.get(StanOutbox);
 

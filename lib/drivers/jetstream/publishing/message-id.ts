@@ -1,8 +1,7 @@
 import { covers } from '../../../core/options/subject-patterns.js';
-import { dueTimeField, headersPrefix } from '../../../core/payload/headers.js';
+import { headersPrefix, readDueTime } from '../../../core/payload/headers.js';
 
 const idStart = `${headersPrefix}id=`;
-const dueTimeStart = `&${dueTimeField}=`;
 const printableAscii = /^[!-~]+$/;
 const hasEscapes = /[%+]/;
 
@@ -37,9 +36,8 @@ export function toMessageId(encodedId: string, subject: string, stream: IdScope,
  * is appended after a NUL, which no id in the outbox contains.
  */
 export function extractEncodedId(headerText: string): string {
-  const dueTimeAt = headerText.indexOf(dueTimeStart);
-  if (dueTimeAt < 0) return findId(headerText);
-  return `${findId(headerText)}%00${Number.parseInt(headerText.slice(dueTimeAt + dueTimeStart.length), 10)}`;
+  const dueAtMs = readDueTime(headerText);
+  return dueAtMs === undefined ? findId(headerText) : `${findId(headerText)}%00${dueAtMs}`;
 }
 
 function findId(headerText: string): string {

@@ -3,7 +3,7 @@ import { nsPerMs } from '../../../core/util/clock.js';
 import { readText } from '../../shared/read-text.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { NatsMessage } from '../connection/vendor-internals.js';
-import { readTtlMs, toHeaderText } from '../nats-headers.js';
+import { readStanTimestampNs, readTtlMs, toHeaderText } from '../nats-headers.js';
 
 export interface MessageAcks {
   /** Acks a delivery; returns false if the subscription has ended. Never throws. */
@@ -110,6 +110,11 @@ export class JetStreamMessage implements DriverMessage {
   get headerText(): string {
     if (this.headersFrom === this.dataFrom) return '';
     return toHeaderText(this.bytes.toString('latin1', this.headersFrom, this.dataFrom));
+  }
+
+  get stanTimestampNs(): number | undefined {
+    if (this.headersFrom === this.dataFrom) return undefined;
+    return readStanTimestampNs(this.bytes.toString('latin1', this.headersFrom, this.dataFrom));
   }
 
   get expiresAtMs(): number | undefined {

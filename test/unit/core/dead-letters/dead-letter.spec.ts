@@ -12,7 +12,7 @@ import {
   unwrapFailedReplay,
 } from '../../../../lib/core/dead-letters/dead-letter.js';
 import { describeError } from '../../../../lib/core/errors/describe.js';
-import { getDeliveryId } from '../../../../lib/core/exactly-once/gated-handler.js';
+import { getDeliveryId } from '../../../../lib/core/exactly-once/inbox-ids.js';
 import type { DeadLetter } from '../../../../lib/core/dead-letters/dead-letter.js';
 
 const deadLetter: DeadLetter = {

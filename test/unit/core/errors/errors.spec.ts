@@ -41,6 +41,16 @@ const table: Partial<Record<base.StanErrorCode, Row>> = {
     retryable: false,
     says: ['event 7 of "payment:created"', 'no id', 'option id'],
   },
+  STAN_REUSED_EVENT_ID: {
+    error: new errors.ReusedEventIdError('renewal:due', 7, 'renew-17', { cause }),
+    retryable: false,
+    says: ['event 7 of "renewal:due"', '"renew-17"', 'due time', 'new id'],
+  },
+  STAN_REUSED_VERSION: {
+    error: new errors.ReusedVersionError('ticket:deleted', 7, { stream: 'ticket', key: 'a', version: 3 }, { cause }),
+    retryable: false,
+    says: ['event 7 of "ticket:deleted"', 'version 3 of ticket "a"', 'raise the version'],
+  },
   STAN_EVENT_STORE_FAILED: {
     error: new errors.EventStoreError('count an event', { cause }),
     retryable: true,

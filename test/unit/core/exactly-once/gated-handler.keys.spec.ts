@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
-import { getEntity, getMessageId } from '../../../../lib/core/exactly-once/gated-handler.js';
+import { getEntity } from '../../../../lib/core/exactly-once/gated-handler.js';
+import { getInboxIds } from '../../../../lib/core/exactly-once/inbox-ids.js';
 import { checkForRoundedKey } from '../../../../lib/core/exactly-once/rounded-keys.js';
 import type { InboxOptions, ResolvedVersionOptions } from '../../../../lib/core/options/exactly-once.js';
 import { resolveSubscriptionOptions } from '../../../../lib/core/options/resolve-subscription.js';
@@ -78,7 +79,7 @@ describe('the entity and version of an event', () => {
 
 describe('the id of an event', () => {
   const getId = (id: InboxOptions['id'], headers?: ReadonlyMap<string, string>, data: unknown = {}) =>
-    getMessageId({ id }, data, { message, headers, ack: () => undefined, isSettled: () => false });
+    getInboxIds({ id }, data, { message, headers, ack: () => undefined, isSettled: () => false }).stored[0];
 
   it('can come from its headers', () => {
     expect(getId('header', new Map([['id', 'e1']]))).toBe('e1');
@@ -105,7 +106,19 @@ describe('the id of an event', () => {
     expect(checkForRoundedKey({ option: 'inbox.id', derive, key }, data, message)).toBeUndefined();
   });
 
-  for (const id of notKeys) {
+  it('is stored unchanged up to 200 characters, and otherwise as a hash that every release must repeat', () => {
+    expect(getId(() => 'k'.repeat(200))).toBe('k'.repeat(200));
+    expect(getId(() => 'k'.repeat(201))).toBe('3980e6a8-4194-8321-9a54-150de15a2313');
+  });
+
+  it('is stored as a distinct UUID if a database cannot take it', () => {
+    const ids = ['k'.repeat(201), 'k'.repeat(202), 'a\0b', '\ud800', '\ud801'];
+    const stored = ids.map((id) => getId('header', new Map([['id', id]])));
+    expect(new Set(stored).size).toBe(ids.length);
+    for (const id of stored) expect(id).toMatch(/^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/);
+  });
+
+  for (const id of [undefined, null, '', 1.5, 2 ** 53]) {
     it(`cannot be ${JSON.stringify([id]).slice(0, 12)}`, () => {
       expect(() => getId(() => id as string)).toThrow(expect.objectContaining({ code: 'STAN_UNUSABLE_KEY' }));
     });

@@ -8,6 +8,7 @@ import { DeadLetterRequests } from '../../../../lib/core/dead-letters/dead-lette
 import { DeliveryPipeline } from '../../../../lib/core/delivery/delivery-pipeline.js';
 import type { HandlerDelivery } from '../../../../lib/core/delivery/run.js';
 import type { GatedHandler } from '../../../../lib/core/exactly-once/gated-handler.js';
+import { ReusedVersionError } from '../../../../lib/core/errors/delivery.js';
 import { Gates } from '../../../../lib/core/exactly-once/gates.js';
 import { describeProblem, ProblemRegistry } from '../../../../lib/core/reports/problems.js';
 import { MemoryEventStore } from '../../../../lib/testing/memory-event-store.js';
@@ -23,6 +24,7 @@ class FinalFailure extends Error {}
 class Store extends MemoryEventStore {
   isDown: Error | undefined;
   pruned = 0;
+  override retentionMs = 60_000;
 
   override transaction: MemoryEventStore['transaction'] = (work) =>
     this.isDown ? Promise.reject(this.isDown) : super.transaction(work);
@@ -46,7 +48,6 @@ class Orders {
   readonly deadLetters: unknown[] = [];
   readonly acked: string[] = [];
   readonly sweepFailures: unknown[] = [];
-  readonly warnings: string[] = [];
   /** Its events wait forever. */
   pausedSubject: string | undefined;
   /** Thrown by the handler, by key and version. */
@@ -85,9 +86,12 @@ class Orders {
       clientId: 'orders-1',
       clock: this.clock,
       problems: this.problems,
-      classifier: { isFinal: (error: unknown) => error instanceof FinalFailure, retryLaterMs: () => undefined },
+      classifier: {
+        isFinal: (error: unknown) => error instanceof FinalFailure || error instanceof ReusedVersionError,
+        retryLaterMs: () => undefined,
+      },
       emit: (event: object) => void this.events.push({ ...event }),
-      warn: (text: string) => void this.warnings.push(text),
+      warn: () => undefined,
       storeDeadLetter: (subject: string, deadLetter: object) => {
         this.deadLetters.push([subject, deadLetter]);
         return Promise.resolve();
@@ -662,6 +666,19 @@ describe('the sweeper', () => {
     expect(old).toBe(0);
   });
 
+  it('without a retention, keeps the ids and removes run counts after 30 days', async () => {
+    const orders = new Orders();
+    orders.store.retentionMs = Infinity;
+    const { store } = orders;
+    const consumer = 'orders/ticket:updated#runs';
+    const record = (days: number) =>
+      store.transaction((tx) => store.recordRun(tx, consumer, String(days), Date.now() - days * 86_400_000));
+    for (const days of [29, 31]) await record(days);
+    orders.counting.start();
+    await orders.clock.advance(1_000);
+    expect([store.pruned, await record(29), await record(31)]).toEqual([0, false, true]);
+  });
+
   it('removes old ids once a minute, and leaves no timer after its stop', async () => {
     const orders = new Orders();
     orders.counting.start();
@@ -679,48 +696,46 @@ it('a gate runs its handler without creating a signal', async () => {
 });
 
 describe('a reused version', () => {
-  const warning = expect.stringContaining('already had version 1 of ticket "a"');
-
-  it('is reported if this instance has applied the event that another one parked', async () => {
+  it('fails if the event with that version was parked and then applied', async () => {
     const other = new Orders();
     await other.handle('a', 1);
     const orders = new Orders({}, other.store);
     await orders.handleAndRunParked('a', 0);
     await orders.handle('a', 1);
-    expect([orders.ran, orders.warnings]).toEqual([['a.0', 'a.1'], []]);
-    await orders.handle('a', 1, 'changed');
-    expect(orders.warnings).toEqual([warning]);
+    await expect(other.handle('a', 1, 'changed')).rejects.toMatchObject({ code: 'STAN_REUSED_VERSION' });
+    expect([orders.ran, other.ran]).toEqual([['a.0', 'a.1'], []]);
   });
 
-  it('is reported if a parked event is overtaken by another with its version', async () => {
+  it('makes a parked event a dead letter if another event with its version overtakes it', async () => {
     const other = new Orders();
     await other.handle('a', 1);
     await other.counting.stop();
     await other.handle('a', 0);
-    const orders = new Orders({}, other.store);
+    const orders = new Orders({ deadLetter: { subject: 'dead' } }, other.store);
     await orders.handle('a', 1, 'changed');
     orders.counting.start();
     await eventually(async () => (await orders.clock.advance(100), (await orders.parked()).length === 0));
     await orders.untilAtRest();
-    expect(orders.warnings).toEqual([warning]);
+    expect(orders.deadLetters).toMatchObject([['dead', { error: { name: 'ReusedVersionError' } }]]);
   });
 
-  it('is not reported for a redelivery, or if a corrected event follows a failed one', async () => {
+  it('does not fail for a redelivery, or if a corrected event follows a failed one', async () => {
     const orders = new Orders();
     orders.failures.set('a.0.wrong', new FinalFailure());
     await expect(orders.handle('a', 0, 'wrong')).rejects.toThrow(FinalFailure);
     await orders.handle('a', 0);
     orders.deliver('a', 0, 1);
     await orders.untilAtRest();
-    expect([orders.types(), orders.warnings]).toEqual([['deliverySkipped'], []]);
+    expect(orders.types()).toEqual(['deliverySkipped']);
   });
 
-  it('is compared only with the last 1,000 events', async () => {
+  it('is skipped without a comparison if a later version was applied or skipped', async () => {
     const orders = new Orders();
-    for (let version = 0; version <= 1_000; version += 1) await orders.handle('a', version);
-    await orders.handle('a', 0, 'changed');
-    expect(orders.warnings).toEqual([]);
-    await orders.handle('a', 1, 'changed');
-    expect(orders.warnings).toEqual([warning]);
+    for (const version of [0, 1]) await orders.handle('a', version);
+    expect(await orders.handle('a', 0, 'changed')).toBe('skipped');
+    await orders.store.transaction((tx) =>
+      orders.store.skip(tx, { consumer: 'orders', stream: 'ticket', key: 'a', version: 2 }),
+    );
+    expect(await orders.handle('a', 2)).toBe('skipped');
   });
 });

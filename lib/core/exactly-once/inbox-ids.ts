@@ -1,0 +1,79 @@
+import { callWithPayload, unusableKey } from '../delivery/ordering/lane-reader.js';
+import type { HandlerDelivery } from '../delivery/run.js';
+import type { DriverMessage } from '../driver/driver.js';
+import { MissingEventIdError, ReusedEventIdError } from '../errors/delivery.js';
+import { maxKeyLength } from '../options/exactly-once.js';
+import type { InboxOptions } from '../options/exactly-once.js';
+import { mergeHeaders } from '../payload/codec.js';
+import { readDueTime } from '../payload/headers.js';
+import { deriveUuid } from '../util/derive-uuid.js';
+
+/** What an inbox records for one event. */
+export interface InboxIds {
+  /** The id as the app knows it. */
+  readonly id: string;
+  /** The event is new only if the inbox has none of these. The first is the same on every broker. */
+  readonly stored: readonly [string, ...string[]];
+  /** Stands for the id together with the due time of a delayed event. */
+  readonly occurrence?: string;
+}
+
+/** @throws MissingEventIdError (STAN_MISSING_EVENT_ID), UnusableKeyError (STAN_UNUSABLE_KEY) */
+export function getInboxIds(
+  { id: source }: InboxOptions,
+  data: unknown,
+  { message, headers }: HandlerDelivery,
+): InboxIds {
+  const { subject, sequence } = message;
+  if (source === 'delivery') {
+    const [id, timestampNs] = [getDeliveryId(message), message.stanTimestampNs];
+    return { id, stored: timestampNs === undefined ? [id] : [getDeliveryId({ subject, sequence, timestampNs }), id] };
+  }
+  if (source !== 'header') {
+    const rule = { option: 'inbox.id', expected: 'a safe integer, a bigint, or a string that is not empty' };
+    const value = callWithPayload(source, data, message, rule);
+    const id = typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : value;
+    if (typeof id !== 'string' || id === '') throw unusableKey(message, rule, value);
+    return { id, stored: [toStoredId(id)] };
+  }
+  const { headerText } = message;
+  const id = mergeHeaders(headerText, headers).get('id');
+  if (id === undefined || id === '') throw new MissingEventIdError(subject, sequence);
+  const dueAtMs = readDueTime(headerText);
+  return { id, stored: [toStoredId(id)], ...(dueAtMs !== undefined && { occurrence: deriveUuid([id, dueAtMs]) }) };
+}
+
+/** Everything to record, in the order in which the inbox locks ids. */
+export function listInboxIds({ stored, occurrence }: InboxIds): string[] {
+  return (occurrence === undefined ? [...stored] : [...stored, occurrence]).sort();
+}
+
+/**
+ * Whether an event is new, and takes its ids out of `newIds`, so that a second event with them is not.
+ * @param newIds - the ids that this transaction has recorded
+ * @returns an error if the event can be neither run nor skipped. The transaction must then roll back, or the next delivery would
+ * be skipped.
+ */
+export function claimInboxIds(
+  { id, stored, occurrence }: InboxIds,
+  newIds: Set<string>,
+  { subject, sequence }: Pick<DriverMessage, 'subject' | 'sequence'>,
+): boolean | ReusedEventIdError {
+  const isNew = stored.filter((one) => newIds.delete(one)).length === stored.length;
+  const isNewOccurrence = occurrence !== undefined && newIds.delete(occurrence);
+  return !isNew && isNewOccurrence ? new ReusedEventIdError(subject, sequence, id) : isNew;
+}
+
+/** Hashes an id that a store's index or text column may not take. */
+export function toStoredId(id: string): string {
+  return id.length <= maxKeyLength && !id.includes('\0') && id.isWellFormed() ? id : deriveUuid([id]);
+}
+
+/** Identifies a stored message. It includes the timestamp, because a server that lost its store reuses sequences. */
+export function getDeliveryId({
+  subject,
+  sequence,
+  timestampNs,
+}: Pick<DriverMessage, 'subject' | 'sequence' | 'timestampNs'>): string {
+  return `${subject}/${sequence}@${String(BigInt(Math.round(timestampNs)))}`;
+}

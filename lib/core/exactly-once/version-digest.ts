@@ -1,0 +1,47 @@
+import { createHash } from 'node:crypto';
+
+import type { HandlerDelivery } from '../delivery/run.js';
+import type { DriverMessage } from '../driver/driver.js';
+import { mergeHeaders } from '../payload/codec.js';
+import type { VersionedEntity } from '../store/event-store.js';
+
+/**
+ * Identifies the event that has a version; a stored format. It is the version, followed by hashes of the subject, the id, the
+ * payload's bytes and, if a deserializer has taken headers out of those bytes, the rest. A part that the event lacks is empty.
+ */
+export function computeDigest(
+  version: number,
+  { subject, headerText, data: bytes }: Pick<DriverMessage, 'subject' | 'headerText' | 'data'>,
+  decoded?: { readonly headers: HandlerDelivery['headers']; readonly data: unknown },
+): string {
+  const id = mergeHeaders(headerText, decoded?.headers).get('id');
+  const unwrapped = decoded?.headers === undefined ? undefined : toJson(decoded.data);
+  return [version, ...[subject, id, bytes, unwrapped].map(hash)].join(':');
+}
+
+/**
+ * Whether `stored` proves that another event has the entity's version. A copy has the same subject, and the same id or payload.
+ * A digest of another version proves nothing: `skip()` and 1.x advance a version and leave its digest.
+ */
+export function isReusedVersion({ digest = '', mode }: VersionedEntity, stored: unknown): boolean {
+  if (typeof stored !== 'string') return false;
+  const [version, subject, ...content] = digest.split(':');
+  const [storedVersion, storedSubject, ...storedContent] = stored.split(':');
+  if (version !== storedVersion) return false;
+  if (subject !== storedSubject) return true;
+  // With `latest`, publishers send a state again on purpose.
+  return mode === 'every' && !content.some((part, index) => part !== '' && part === storedContent[index]);
+}
+
+function hash(part: string | Buffer | undefined): string {
+  return part === undefined ? '' : createHash('sha256').update(part).digest('base64').slice(0, 16);
+}
+
+function toJson(data: unknown): string | undefined {
+  try {
+    return JSON.stringify(data);
+  } catch {
+    // A bigint or a cycle. The id and the bytes are still compared.
+    return undefined;
+  }
+}
