@@ -105,6 +105,19 @@ describe('a property that the contract does not declare', () => {
   class Line extends User {
     @IsOptional() note?: string;
   }
+  class Money {
+    // eslint-disable-next-line no-restricted-syntax -- a value class of an app
+    readonly #cents: number;
+    constructor({ cents }) {
+      this.#cents = cents;
+    }
+    toString() {
+      return String(this.#cents);
+    }
+  }
+  class Priced {
+    @Transform(({ value }) => new Money(value)) @Allow() price: unknown;
+  }
   class Sorting {
     @Transform(({ value }) => value.toReversed()) @Type(() => Line) @ValidateNested() lines!: Line[];
   }
@@ -121,6 +134,7 @@ describe('a property that the contract does not declare', () => {
       { a: 1 },
     ],
     ['a listed key that a transform discards', user.transform(() => ({})), { id: 1 }],
+    ['a value object with private fields', Priced, { price: { cents: 5 } }],
     ['a list that a class reorders', Sorting, { lines: [{ id: 1, note: 'gift' }, { id: 2 }] }],
   ])('is not suspected in %s', async (_, schema, data) => {
     expect(await send(schema, data)).toEqual(data);
