@@ -9,8 +9,8 @@ const inCore = (folders) =>
   );
 /** How groups of options are declared: also used by the broker and the command. */
 const optionRules = '^lib/core/options/(bounds|flags|read-options|rules)\\.ts$';
-/** Subject matching, time units and the mutex, which the broker shares with the clients. */
-const natsBasics = '^lib/core/(util/(clock|synchronization)|options/(durations|subject-patterns))\\.ts$';
+/** Subject matching, time units and small helpers, which the broker shares with the clients. */
+const natsBasics = '^lib/core/(util/(clock|hide-internals|synchronization)|options/(durations|subject-patterns))\\.ts$';
 /** `StanModule.forRoot()`, which also builds the lag monitor and loads the JetStream driver. */
 const stanModule = '^lib/nest/(module/|stan\\.module\\.ts$)';
 const only = (name, from, to, comment) => ({

@@ -5,6 +5,7 @@ import { uniqueClientId } from '../core/options/connection.js';
 import { assertKnownNames } from '../core/options/read-options.js';
 import { resolveConnectionPart } from '../core/options/resolve-server.js';
 import { isObject } from '../core/options/rules.js';
+import { hideInternals } from '../core/util/hide-internals.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import { StanMonitoring } from '../stan-monitoring/index.js';
 import { isHttpUrls } from '../stan-monitoring/monitoring-options.js';
@@ -58,6 +59,10 @@ import { Retries } from './waiting/retries.js';
  * @publicApi
  */
 export class StanAdmin {
+  static {
+    hideInternals(this.prototype, ({ context }) => context.session.describe());
+  }
+
   readonly driver: 'stan' | 'jetstream';
   readonly deadLetters: StanAdminDeadLetters;
   readonly outbox: StanAdminOutbox;
@@ -85,6 +90,16 @@ export class StanAdmin {
     this.schedules = new Schedules(context, this.indexes);
     this.running = new Running(context);
     this.rates = new ThroughputMonitor(context.instances);
+    for (const part of [
+      this.deadLetters,
+      this.outbox,
+      this.parked,
+      this.retries,
+      this.delayed,
+      this.schedules,
+      this.running,
+    ])
+      hideInternals(part);
   }
 
   /** The findings of `doctor`, all subscriptions, and counts. A source that is down is listed in `unavailable`. */

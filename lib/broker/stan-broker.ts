@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 
+import { hideInternals } from '../core/util/hide-internals.js';
 import { Mutex } from '../core/util/synchronization.js';
 import { asError, BrokerOptionError, BrokerStartError } from './base/errors.js';
 import { setTimeout } from './base/real-timers.js';
@@ -33,6 +34,10 @@ const restartPauseMs = 50;
  * @publicApi
  */
 export class StanBroker {
+  static {
+    hideInternals(this.prototype, ({ listeningPort }) => ({ port: listeningPort }));
+  }
+
   /** Fault injection. */
   readonly faults: BrokerFaults;
   private readonly plan = new FaultPlan();

@@ -5,12 +5,14 @@ import type { Observable } from 'rxjs';
 import type { Driver, StanStatus } from '../core/driver/driver.js';
 import { warnOfOldNode } from '../core/environment/node-version.js';
 import { NotConnectedError } from '../core/errors/connection.js';
+import { describeConnection } from '../core/errors/redact.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
 import { resolveServerOptions } from '../core/options/resolve-server.js';
 import type { StanServerOptions } from '../core/options/server-and-client.js';
 import { describeProblem } from '../core/reports/problems.js';
 import type { ParkedStream } from '../core/store/event-store.js';
 import type { Clock } from '../core/util/clock.js';
+import { hideInternals } from '../core/util/hide-internals.js';
 import { stanOptionNames } from '../drivers/stan/stan-option-names.js';
 import type { ProcessingHooks } from './handlers/processing-hooks.js';
 import type { StanServerEvents } from './listeners/event-hub.js';
@@ -32,6 +34,10 @@ import type { SubscriptionInfo } from './subscriptions/subscriptions.js';
  * @publicApi
  */
 export class ServerStan extends NestServer<StanServerEvents, StanStatus> implements CustomTransportStrategy {
+  static {
+    hideInternals(this.prototype, ({ serverState }) => describeConnection(serverState.options.connection));
+  }
+
   /** An app with several servers gives each its own id with `setTransportId()`, before they listen. */
   override transportId: symbol = STAN_TRANSPORT;
   /** Keeps Nest from logging handler errors, since this transport logs them. */

@@ -1,5 +1,7 @@
+import { redactServerUrl } from '../core/errors/redact.js';
 import { MonitoringError } from '../core/errors/stores-and-tools.js';
 import { systemClock } from '../core/util/clock.js';
+import { hideInternals } from '../core/util/hide-internals.js';
 import type { Endpoint } from './monitoring-request.js';
 import { requestEndpoint } from './monitoring-request.js';
 import type { Serverz } from './streaming-types.js';
@@ -20,6 +22,10 @@ interface ServerStatus {
  * positions on the others lag behind. With `partitioning`, all servers are queried.
  */
 export class MonitoredServers {
+  static {
+    hideInternals(this.prototype, ({ endpoints }) => ({ urls: endpoints.map(({ url }) => redactServerUrl(url.href)) }));
+  }
+
   constructor(private readonly endpoints: readonly Endpoint[]) {}
 
   /**

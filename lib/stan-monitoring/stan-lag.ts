@@ -14,6 +14,7 @@ import type {
 } from '../core/reports/channel-info.js';
 import type { Retention } from '../core/reports/lost-events.js';
 import { systemClock } from '../core/util/clock.js';
+import { hideInternals } from '../core/util/hide-internals.js';
 import { driverFor } from '../drivers/choose-driver.js';
 import { MonitoredChannels } from './monitored-channels.js';
 import { isHttpUrls } from './monitoring-options.js';
@@ -78,6 +79,10 @@ interface CacheEntry {
  * @publicApi
  */
 export class StanLag {
+  static {
+    hideInternals(this.prototype, ({ cacheMs }) => ({ cacheMs }));
+  }
+
   private readonly source: () => Promise<ChannelSource>;
   private readonly cacheMs: number;
   private readonly cache = new Map<string, CacheEntry>();

@@ -1,6 +1,7 @@
 import type { Driver } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { DuplicateClientIdError, StanClosedError } from '../../core/errors/connection.js';
+import { describeConnection } from '../../core/errors/redact.js';
 import { MonitoringNotSetError } from '../../core/errors/stores-and-tools.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import { resolvePublishOptions } from '../../core/options/resolve-server.js';
@@ -38,6 +39,11 @@ export class Session {
 
   get isJetStream(): boolean {
     return this.setup.options.driver !== undefined;
+  }
+
+  /** Its options without their secrets. */
+  describe(): object {
+    return describeConnection(this.setup.options);
   }
 
   /** The STAN cluster id; empty for JetStream. */

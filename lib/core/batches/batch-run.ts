@@ -4,6 +4,7 @@ import type { InboxOptions } from '../options/exactly-once.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import type { Clock } from '../util/clock.js';
+import { hideInternals } from '../util/hide-internals.js';
 import type { InboxRecord, InboxTarget } from './batch-inbox.js';
 
 /**
@@ -12,6 +13,10 @@ import type { InboxRecord, InboxTarget } from './batch-inbox.js';
  * whatever the handler or its filters make of the rejected `add()`.
  */
 export class BatchRun {
+  static {
+    hideInternals(this.prototype);
+  }
+
   /** The inbox ids that this run has added. */
   readonly records: InboxRecord[] = [];
   /** Items that a failed write has spoiled, with its error. */

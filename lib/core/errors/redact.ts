@@ -45,6 +45,15 @@ export function redactServerUrls(urls: readonly string[]): string[] {
   );
 }
 
+/** What a logged server or client shows of its options. */
+export function describeConnection(options: {
+  readonly clientId: string;
+  readonly clusterId: string;
+  readonly servers: readonly string[];
+}): object {
+  return { clientId: options.clientId, clusterId: options.clusterId, servers: redactServerUrls(options.servers) };
+}
+
 /** Hides what is recognizable as a secret in a value of any setting: URL credentials, secret parameters and keys. */
 export function redactSecrets(text: string): string {
   const colon = text.indexOf(':');

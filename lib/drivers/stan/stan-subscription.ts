@@ -14,6 +14,7 @@ import { MalformedMessageError } from '../../core/errors/delivery.js';
 import type { ResolvedConnectionOptions } from '../../core/options/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { afterAtMost, nsPerMs } from '../../core/util/clock.js';
+import { hideInternals } from '../../core/util/hide-internals.js';
 import { retainShape } from '../../core/util/kept-shapes.js';
 import { GroupRecovery } from './group-recovery.js';
 import type { MessageReceiver } from './inbound-messages.js';
@@ -459,6 +460,14 @@ export class StanDriverMessage implements DriverMessage {
 
 /** The vendor's `Message`, including the methods that its typings omit. Created only on demand. */
 export class NativeMessage implements Message {
+  static {
+    hideInternals(this.prototype, ({ message: { subject, sequence, redeliveryCount } }) => ({
+      subject,
+      sequence,
+      redeliveryCount,
+    }));
+  }
+
   constructor(
     private readonly message: Omit<DriverMessage, 'native'>,
     private readonly crc32: number,

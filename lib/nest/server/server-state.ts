@@ -11,6 +11,7 @@ import type { ResolvedServerOptions, StanLagSource } from '../../core/options/se
 import type { SubscriptionLag } from '../../core/reports/channel-info.js';
 import { withoutDuplicates } from '../../core/reports/problems.js';
 import type { Problem } from '../../core/reports/problems.js';
+import { hideInternals } from '../../core/util/hide-internals.js';
 import type { ServerEvents } from '../listeners/server-events.js';
 import { describeInstance } from '../subscriptions/describe-instance.js';
 import type { Subscriptions } from '../subscriptions/subscriptions.js';
@@ -21,6 +22,10 @@ import type { ServerRegistration } from './server-registration.js';
  * in a Proxy, so two references to one `ServerStan` may differ, but they have the same state.
  */
 export class ServerState<Server extends { readonly serverState: object }> implements StateSource {
+  static {
+    hideInternals(this.prototype);
+  }
+
   readonly options: ResolvedServerOptions;
   readonly requestListeners = new Set<RequestListener>();
   private readonly foundServers = new ReplaySubject<Server>();

@@ -10,6 +10,7 @@ import {
 } from '../../core/errors/stores-and-tools.js';
 import type { TransactionLimit } from '../../core/store/event-store.js';
 import { runTransaction } from '../../core/store/run-transaction.js';
+import { hideInternals } from '../../core/util/hide-internals.js';
 import type { StanMongo } from './adapters.js';
 import { duplicateKey, hasCode, hasLabel, isUnreachable, noSuchTransaction, readAs } from './driver.js';
 import type { MongoDatabase, MongoDocument, MongoSession } from './driver.js';
@@ -21,6 +22,10 @@ import type { StoredRecord } from './open-transaction.js';
  * class retries with a backoff.
  */
 export class Transactions<Session> {
+  static {
+    hideInternals(this.prototype, ({ name }) => ({ name }));
+  }
+
   private readonly open = new Map<Session, OpenTransaction>();
   private readonly givenUp = new WeakSet<MongoSession>();
   /** The errors with which `run()` has rejected. */

@@ -1,6 +1,7 @@
 import { isUnfinished } from '../../core/errors/delivery.js';
 import { StoreTimeoutError } from '../../core/errors/stores-and-tools.js';
 import { withStoreTimeout } from '../../core/store/store-timeout.js';
+import { hideInternals } from '../../core/util/hide-internals.js';
 import type { SqlRow, StanSql } from './adapters/adapter.js';
 import { findTracker } from './adapters/transact.js';
 import type { TransactionTracker } from './transaction-tracker.js';
@@ -19,6 +20,10 @@ export type Statement = readonly [text: string, values: readonly unknown[]];
  * Otherwise the event would stay recorded as handled and never be retried.
  */
 export class UndoLog<Tx> {
+  static {
+    hideInternals(this.prototype);
+  }
+
   private readonly open = new Map<Tx, TrackedWrites>();
 
   constructor(private readonly sql: StanSql<Tx>) {}

@@ -10,6 +10,7 @@ import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { StateSource } from '../../core/observe/service-state.js';
 import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
+import { hideInternals } from '../../core/util/hide-internals.js';
 import type { ClientStan } from '../../nest/client-stan.js';
 import { isRealClient } from '../../nest/module/mock-client.js';
 import { isRetryLater } from '../../nest/handlers/exceptions.js';
@@ -37,6 +38,10 @@ const defaultBuckets = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5,
  * @publicApi
  */
 export class StanMetrics {
+  static {
+    hideInternals(this.prototype);
+  }
+
   private readonly set: MetricSet;
   private readonly subjects = new BoundedSubjects();
   private readonly servers: ServerStan[];

@@ -23,7 +23,7 @@ it('keeps a name that begins with "-" from being parsed as an option', () => {
 it.skipIf(process.platform === 'win32')('passes unusual names whole to the commands that warnings advise', () => {
   const [name, subjects] = ["shop$eu's", ["o'reilly.*", '$x.>']];
   const options = { declare: [{ name, subjects, settings: { given: [] } }], stream: { given: [] } } as never;
-  const differences = findDifferences(options, '$x.y', { name, subjects: [] } as never);
+  const differences = findDifferences(options, '$x.y', { name, subjects: [] });
   const warnings = [toWarning(name, differences, options), new UnusedStreamOptionsError(name, {})];
   const words = warnings.map(({ message }) => {
     const command = /"nats (stream edit .*?)"/.exec(message)![1];

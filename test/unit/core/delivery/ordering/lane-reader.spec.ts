@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { LaneReader } from '../../../../../lib/core/delivery/ordering/lane-reader.js';
+import type { TrackedEvent } from '../../../../../lib/core/delivery/tracked-event.js';
 import { FakeClock, settled } from '../../../../support/fake-clock.js';
 import { makeMessage } from '../../../../support/pipeline-harness.js';
 
@@ -40,13 +41,13 @@ it.each([
   const decoded: number[] = [];
   const { reader } = createReader(({ sequence }) => (decoded.push(sequence), wrap({ sequence })));
   const arrive = async (sequence: number) => {
-    const event = { message: { ...makeMessage(sequence), data: Buffer.alloc(600_000) } } as never;
+    const event = { message: { ...makeMessage(sequence), data: Buffer.alloc(600_000) } } as TrackedEvent;
     reader.arrive({ event, notBeforeMs: 0 });
     await settled();
     return event;
   };
-  const events = [await arrive(1), await arrive(2), await arrive(3)];
-  reader.forget(events.shift()!);
+  const [first, ...events] = [await arrive(1), await arrive(2), await arrive(3)];
+  reader.forget(first);
   events.push(await arrive(4));
   for (const [index, event] of events.entries()) expect(await reader.getData(event)).toEqual({ sequence: index + 2 });
   expect(decoded).toEqual([1, 2, 3, 4, 3]);
