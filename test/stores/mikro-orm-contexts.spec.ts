@@ -74,7 +74,7 @@ describe.each([
       if (fails) throw new Error('too late');
     };
     const handling = handle(() => (void call(work).catch(() => undefined), begun.wait()));
-    expect(await handling.catch(({ message }) => message)).toBe(fails ? 'too late' : undefined);
+    expect(await handling.catch((error: unknown) => (error as Error).message)).toBe(fails ? 'too late' : undefined);
     expect(await read()).toEqual(fails ? [] : ['a']);
   });
 

@@ -4,7 +4,7 @@ import { Ctx, Payload } from '@nestjs/microservices';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { ClsGuard, ClsInterceptor } from 'nestjs-cls';
 import { allowOutsideWrites, ServerStan, StanBatch, StanEventPattern, StanParked } from 'nestjs-stan';
-import type { StanContext } from 'nestjs-stan';
+import type { OutsideWriteError, StanContext } from 'nestjs-stan';
 import { PostgresEventStore, fromPg, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import { describe, expect, it, vi } from 'vitest';
@@ -70,7 +70,8 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
       const { sql, store, watch, insert, read } = await open();
       const nest = () => watch(() => store.transaction((tx) => sql.query(tx, insert('nested'), [])));
       const outcomes: unknown[] = [];
-      for (const _ of upTo(5)) outcomes.push(await nest().catch(({ command }) => command));
+      for (let run = 0; run < 5; run += 1)
+        outcomes.push(await nest().catch((error: unknown) => (error as OutsideWriteError).command));
       const joins = name.startsWith('TransactionHost');
       expect(outcomes).toEqual(upTo(5).map(() => (joins ? [] : 'BEGIN')));
       expect(await read()).toHaveLength(joins ? 5 : 0);
@@ -144,7 +145,9 @@ describe('a handler on a pg pool', () => {
       store.transaction((tx) =>
         store.watchWrites(
           tx,
-          async () => void (await handler()),
+          async () => {
+            await handler();
+          },
           (write) => found.push(write),
         ),
       );
@@ -172,7 +175,7 @@ describe('a handler on a pg pool', () => {
 
   it('does not empty the pool if Drizzle keeps each connection whose BEGIN is refused', async () => {
     const { pool, watch } = await open();
-    for (const _ of upTo(5))
+    for (let run = 0; run < 5; run += 1)
       await expect(watch(() => drizzle(pool).transaction(async () => undefined))).rejects.toMatchObject({
         command: 'BEGIN',
       });
