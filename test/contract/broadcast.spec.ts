@@ -8,7 +8,8 @@ contract('a broadcast', (t) => {
   it('gets the events since its app was created, and none from before', async () => {
     const [subject, seen, client] = [fresh('price'), [], await t.client()];
     await client.emitAsync(subject, 'before the app');
-    await t.pass(2_000);
+    // A broadcast reaches back by the real time that its start has taken, in which a virtual clock stands still.
+    await t.pass(t.broker.hasVirtualClock ? 60_000 : 1_000);
     const cache = { provide: 'cache', useValue: { onModuleInit: () => client.emitAsync(subject, 'during the start') } };
     await t.app({
       controllers: [listenerFor(subject, broadcast(), (data) => void seen.push(data))],

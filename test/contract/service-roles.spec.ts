@@ -28,8 +28,8 @@ contract('instances of a forRoot() service', (t) => {
     const { subject, seen, start } = setUp(handler);
     const client = await t.client();
     await client.emitAsync(subject, 'old');
-    // On STAN a broadcast starts shortly before its app was created.
-    await t.pass(1_000);
+    // A broadcast reaches back by the real time that its start has taken, in which a virtual clock stands still.
+    await t.pass(t.broker.hasVirtualClock ? 60_000 : 1_000);
     const { log } = await start();
     await start();
     await client.emitAsync(subject, 'new');

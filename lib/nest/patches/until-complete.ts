@@ -82,7 +82,10 @@ function untilWritten(stream: Writable): Promise<void> {
     const end = (error?: Error | null): void => {
       stream.off('unpipe', onUnpipe);
       // After a failure the listeners stay, since a further error would otherwise end the process.
-      if (error !== undefined && error !== null) return reject(error);
+      if (error !== undefined && error !== null) {
+        reject(error);
+        return;
+      }
       removeListeners();
       resolve();
     };

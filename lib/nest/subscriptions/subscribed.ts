@@ -24,8 +24,8 @@ export interface ServerContext {
   readonly driver: Driver;
   /** For ack waits and retries. */
   readonly clock: Clock;
-  /** When the app was created, by `clock`. A broadcast starts there. */
-  readonly createdAtMs: number;
+  /** How long ago the app was created, which is where a broadcast starts. */
+  readonly getAppAgeMs: () => number;
   readonly options: ResolvedServerOptions;
   readonly events: ServerEvents;
   /** Whether this is the first start under the service's name. Known before the handlers subscribe. */

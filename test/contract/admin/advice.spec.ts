@@ -7,7 +7,7 @@ import { StanAdmin } from 'nestjs-stan/admin';
 import type { Finding } from 'nestjs-stan/admin';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import { describe, expect, it } from 'vitest';
-import { followAdvice, runAdvice, startBystander } from '../../support/advice.js';
+import { followAdvice, startBystander } from '../../support/advice.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import type { Contract, Handle } from '../../support/contract.js';

@@ -34,7 +34,7 @@ describe.each([
   it.each([
     ['an Error', failure, (error) => error],
     ['a promise of a RetryLaterException', new RetryLaterException(1_000), async (error) => error],
-    ['an observable of an Error', failure, of],
+    ['an observable of an Error', failure, (error) => of(error)],
     ["another realm's TypeError", runInNewContext('new TypeError("no")'), (error) => error],
   ])('fails if it returns %s', async (_name, error, wrap) => {
     await (await run(() => wrap(error))).expectOutcome(error);

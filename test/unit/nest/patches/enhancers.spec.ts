@@ -220,7 +220,7 @@ describe.each([
   ['throws', (error) => fail(error)],
   ['returns', (error) => error],
   ['returns an observable that fails with', (error) => throwError(() => error)],
-  ['returns an array with a promise that rejects with', (error) => [Promise.reject(error)]],
+  ['returns an array with a promise that rejects with', (error: Error) => [Promise.reject(error)]],
 ])('if a handler %s an error, an interceptor', (_, failWith) => {
   const awaiting = UseInterceptors({ intercept: (_context, next) => lastValueFrom(next.handle()).catch(() => ({})) });
 

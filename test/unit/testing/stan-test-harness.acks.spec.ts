@@ -1,5 +1,5 @@
 import { UseInterceptors } from '@nestjs/common';
-import { StanBatch } from 'nestjs-stan';
+import { broadcast, StanBatch } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { catchError, EMPTY, of } from 'rxjs';
 import { expect, it } from 'vitest';
@@ -43,3 +43,20 @@ it('the harness names ackMode if a handler has stopped because it acks without o
   await harness.emit('due', {});
   await expect(harness.handled('due', undefined, { times: 2, timeoutMs: 50 })).rejects.toThrow("set ackMode: 'manual'");
 });
+
+it.each(['stan', 'jetstream'])(
+  "on %s, an added app's broadcast starts at its creation by the harness's clock",
+  async (broker) => {
+    const harness = await StanTestHarness.start({ module: moduleOf({}), broker });
+    cleanUpAfterTest(() => harness.close());
+    await harness.advance('1h');
+    await harness.emit('price', 'before');
+    await harness.advance(200);
+    const cache = { provide: 'cache', useValue: { onModuleInit: () => harness.emit('price', 'during') } };
+    await harness.addApp({
+      module: moduleOf({ controllers: [listenerFor('price', broadcast(), () => 0)], providers: [cache] }),
+    });
+    await harness.handled('price', (data) => data === 'during');
+    expect(harness.facts('handled', 'price')).toHaveLength(1);
+  },
+);
