@@ -1,10 +1,7 @@
 import type { ArgumentsHost, ExceptionFilter } from '@nestjs/common';
 import { Catch, HttpException, UseFilters } from '@nestjs/common';
-import { ExecutionContextHost } from '@nestjs/core/helpers/execution-context-host.js';
-import { RpcException } from '@nestjs/microservices';
-import { RpcExceptionsHandler } from '@nestjs/microservices/exceptions/rpc-exceptions-handler.js';
 import type { HandlerErrorEvent } from 'nestjs-stan';
-import { EMPTY, firstValueFrom, lastValueFrom, of, throwError } from 'rxjs';
+import { EMPTY, firstValueFrom, of, throwError } from 'rxjs';
 import { expect, it } from 'vitest';
 
 import { contract, listenerFor } from '../support/contract.js';
@@ -30,17 +27,6 @@ function respondOverHttp(exception: unknown, host: ArgumentsHost): void {
   response.status(status).json({ status });
 }
 
-/** Newer releases of Nest 12 treat `null` as a filter's response; older releases do not. */
-function isResponseForNest(value: unknown): Promise<boolean> {
-  const handler = new RpcExceptionsHandler();
-  handler.setCustomFilters([{ func: () => value as never, exceptionMetatypes: [] }]);
-  const handled = handler.handle(new RpcException('refused'), new ExecutionContextHost([]));
-  return lastValueFrom(handled).then(
-    () => true,
-    () => false,
-  );
-}
-
 contract('an exception filter', (t) => {
   /** Starts a service whose handler fails once per event, and resolves with the outcome of the first event. */
   const handleWith = async (filter: ExceptionFilter) => {
@@ -59,25 +45,8 @@ contract('an exception filter', (t) => {
     return { errors: errors.map(({ error }) => error), pending: () => t.broker.facts.pendingCount(subject) };
   };
 
-  it('that returns undefined synchronously leaves the event unacked, with its cause', async () => {
-    const { errors, pending } = await handleWith(filterThat(() => undefined));
-    expect(errors).toEqual([cause]);
-    expect(await pending()).toBe(1);
-  });
-
-  it('that returns null synchronously handles the error only if the installed Nest treats null as a response', async () => {
-    const { errors, pending } = await handleWith(filterThat(() => null));
-    const isResponse = await isResponseForNest(null);
-    expect(errors).toEqual(isResponse ? [] : [cause]);
-    await t.eventually(async () => (await pending()) === (isResponse ? 0 : 1));
-  });
-
   it.each<[string, () => unknown]>([
-    ['a value', () => 'handled'],
-    ['of(null)', () => of(null)],
     ['an empty observable', () => EMPTY],
-    ['a promise of undefined', () => Promise.resolve()],
-    ['a promise of null', () => Promise.resolve(null)],
     ['a promise of an empty observable', () => Promise.resolve(EMPTY)],
   ])('that returns %s gets the event acked', async (_what, respond) => {
     const { errors, pending } = await handleWith(filterThat(respond));
@@ -86,6 +55,12 @@ contract('an exception filter', (t) => {
   });
 
   it.each<[string, (exception: unknown) => unknown]>([
+    ['undefined', () => undefined],
+    ['null', () => null],
+    ['a value', () => 'handled'],
+    ['of(null)', () => of(null)],
+    ['a promise of undefined', () => Promise.resolve()],
+    ['a promise of null', () => Promise.resolve(null)],
     ['an observable that errors', (exception) => throwError(() => exception)],
     ['a promise of an observable that errors', (exception) => Promise.resolve(throwError(() => exception))],
     ['a promise that rejects', (exception) => firstValueFrom(throwError(() => exception))],

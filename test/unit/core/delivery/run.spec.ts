@@ -64,7 +64,7 @@ describe('a handler that returns after an abort', () => {
     ['operator', {}, true, 'fails', []],
     ['operator', {}, false, 'succeeds', ['lateReturn']],
     ['operator', { inbox }, false, 'fails', []],
-    ['shutdown', {}, true, 'succeeds', ['lateReturn']],
+    ['shutdown', {}, true, 'fails', []],
     ['shutdown', { inbox }, false, 'succeeds', []],
     ['shutdown', { timeoutMs }, true, 'fails', []],
   ] as const)('by %s, with %o and isSignalRead %s, %s', (cause, options, isSignalRead, outcome, expected) => {
@@ -81,7 +81,7 @@ describe('a handler that returns after an abort', () => {
     const { run, clock, message } = startRun({ timeoutMs });
     run.isSignalRead = true;
     await clock.advance(timeoutMs);
-    run.ack();
+    run.handlerAcked();
     run.handlerReturned();
     expect(message.acks).toBe(1);
   });
@@ -91,7 +91,7 @@ describe('a handler that returns after an abort', () => {
     abandoned.run.abandon();
     for (const { run } of [abandoned, inTransaction]) {
       run.abort('operator', cancelled);
-      run.ack();
+      run.handlerAcked();
     }
     expect([abandoned.message.acks, inTransaction.message.acks]).toEqual([0, 0]);
   });
