@@ -81,12 +81,11 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         await killed.client.emitAsync('stock.changed', {});
         await started.wait();
         await link.close();
-        const { client } = await start('stock', ['stock.changed'], () => 0, { ackWaitMs: 600_000 });
+        const { client } = await start('supplier', [], () => 0);
         const page = await open(`${(await startDashboard()).url}#/?q=stock.changed`);
         await pause(page);
         await emitAll(client, 'stock.changed', upTo(3));
-        // STAN sends the events to the dead member. On JetStream, the new instance may have taken over the first event.
-        await shows(page.getByRole('region', { name: 'Subscriptions' }), /Paused by \S+ \S+ \S+ (3 [01]|0 4) .*Resume/);
+        await shows(page.getByRole('region', { name: 'Subscriptions' }), /Paused by \S+ \S+ \S+ (3 1|0 4) .*Resume/);
       });
 
       it('tells each of two people the outcome of their own replay', async () => {
