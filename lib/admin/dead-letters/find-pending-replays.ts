@@ -52,7 +52,7 @@ export async function findPendingReplays(
   return toResult([...pending, ...open.filter((entry) => !messages.has(entry))]);
 }
 
-export interface PendingReplays {
+interface PendingReplays {
   /** Of the dead letters. */
   readonly sequences: ReadonlySet<number>;
   /** How many replays of a group can be pending at most. */
