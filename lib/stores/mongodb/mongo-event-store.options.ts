@@ -19,7 +19,7 @@ export class MongoEventStoreOptions {
   /**
    * How long this service keeps the ids of handled events. A duplicate that arrives later is applied again.
    * Unit: milliseconds, 1 to 9007199254740991. Keep it above the retention of the channels and the dead letters.
-   * @defaultValue forever
+   * @defaultValue no limit
    */
   @ExpectDurationMs({ min: 1, max: Number.MAX_SAFE_INTEGER })
   declare readonly retentionMs?: number;

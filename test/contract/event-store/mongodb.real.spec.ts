@@ -565,7 +565,10 @@ describeWithMongo('MongoEventStore', () => {
         const { out, err } = await runCommand(t.broker, 'forget', service, '--database', url, '--yes');
         expect(out + err).toMatch(/1 version, 2 inbox ids, 1 parked event, \d+ run record/);
       });
-      const left = async (name: string) => connection.collection(`nestjs_stan.${name}`).distinct('_id.consumer');
+      const left = async (name: string) =>
+        connection
+          .collection(`nestjs_stan.${name}`)
+          .distinct('_id.consumer', { '_id.consumer': { $ne: '_retention' } });
       expect([await left('inbox'), await left('versions'), await parked.list()]).toEqual([others, [], []]);
     });
   });
