@@ -662,7 +662,9 @@ function adviseOnOffline(snapshot: Snapshot, subscription: SubscriptionDetails, 
   if (mayBeReplaced(subscription, channel)) return `${describeReplaced(subscription)}: ${remove}`;
   if (isRunning) return `restore its handler, or if it no longer needs the subject: ${remove}`;
   const { name } = getAddress(snapshot, service, channel.subject);
-  return `start the service, or if it is retired: ${formatShellCommand('nestjs-stan forget', [name], typedFlags)}`;
+  // `forget` rejects the bare name of a service with several groups, and the others may still be in use.
+  const group = getDirectory(snapshot).listGroups(name).length > 1 ? `${name}/${service}` : name;
+  return `start the service, or if it is retired: ${formatShellCommand('nestjs-stan forget', [group], typedFlags)}`;
 }
 
 /** A new `durableName` leaves the group's old durable behind. Only the service's options show which of them is in use. */

@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { examine } from '../../../../lib/admin/doctor/rules.js';
 import { toKey } from '../../../../lib/admin/doctor/snapshot.js';
+import { ServiceDirectory } from '../../../../lib/admin/shared/service-directory.js';
 
 const healthy = { state: 'STANDALONE', storeType: 'FILE', channels: 1, maxChannels: 100, open_fds: 10, max_fds: 1_000 };
 const rulesFor = (server) =>
@@ -204,6 +205,14 @@ describe('findings about a service', () => {
   ])('if %s reads the subject, an offline "shipping" is %s', (other, rule) => {
     const subscriptions = [subscription('shipping', { isOffline: true }), subscription(other)];
     expect(find([channel(subscriptions)])).toMatchObject([{ rule }]);
+  });
+
+  it('suggest forgetting only the offline group of a service with several', () => {
+    const claim = { service: 'shipping', subject: 'paid', control: 'shipping:control', source: 'record' } as const;
+    const directory = new ServiceDirectory(['shipping', 'labels'].map((group) => ({ ...claim, group })));
+    const channels = [channel([subscription('shipping', { isOffline: true, durableName: 'shipping' })])];
+    const [found] = examine({ channels, directory, unavailable: [], deadLetters: new Map(), pauses: new Map() });
+    expect(found?.remedy).toMatch(/nestjs-stan forget shipping\/shipping$/);
   });
 
   it('suggest forgetting only the channel of a service that still reads others', () => {

@@ -6,7 +6,12 @@ const tooFewServers = new JetStreamApiError('no suitable peers for placement', 4
 const notClustered = new JetStreamApiError('replicas > 1 not supported in non-clustered mode', 500, 10_074);
 
 /** `rejection` is the server's response to more than one replica. */
-function setUp({ version = '2.15.2', isStandalone = false, laterReplicas = 0, rejection = undefined as unknown } = {}) {
+function setUp({
+  version = '2.15.2',
+  isStandalone = false,
+  laterReplicas = 0,
+  rejection = undefined as Error | undefined,
+} = {}) {
   const requested: number[] = [];
   const warnings: string[] = [];
   const later = { config: { subjects: ['_later.>', '_due.>'], num_replicas: laterReplicas } };
@@ -14,7 +19,7 @@ function setUp({ version = '2.15.2', isStandalone = false, laterReplicas = 0, re
     findStream: async () => (laterReplicas > 0 ? later : undefined),
     createStream: async (config) => {
       requested.push(config.num_replicas);
-      if (config.num_replicas > 1 && rejection instanceof Error) throw rejection;
+      if (config.num_replicas > 1 && rejection !== undefined) throw rejection;
       return { config };
     },
   };
