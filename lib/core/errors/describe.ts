@@ -222,7 +222,7 @@ function describeObject(value: object): string {
   return shorten(`{ ${keys.join(', ')} }`);
 }
 
-export function isInvalidDate(value: unknown): boolean {
+function isInvalidDate(value: unknown): boolean {
   return types.isDate(value) && Number.isNaN(value.getTime());
 }
 

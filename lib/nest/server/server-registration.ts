@@ -18,7 +18,6 @@ export class ServerRegistration {
     onLateGlobal: (method) => {
       if (this.hasHandlers) this.diagnostics.onLateGlobal(method);
     },
-    warn: (text) => this.events.log.warn(text),
   };
   private readonly registry = new HandlerRegistry();
   private isLocked = false;
@@ -26,7 +25,7 @@ export class ServerRegistration {
 
   constructor(
     readonly options: ResolvedServerOptions,
-    private readonly events: ServerEvents,
+    events: ServerEvents,
     readonly getTransportId: () => symbol,
   ) {
     this.diagnostics = new Diagnostics(options, (text) => events.log.warn(text));
