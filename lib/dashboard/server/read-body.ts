@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { describeValue } from '../../core/errors/describe.js';
 import { isObject } from '../../core/options/rules.js';
+import { decodeUtf8 } from '../../core/util/utf8.js';
 import { HttpError } from './http-error.js';
 
 const maxBodyBytes = 65_536;
@@ -22,13 +23,14 @@ export async function readBody(request: IncomingMessage, parsed: unknown): Promi
   let body: unknown;
   let text = '';
   try {
-    text = typeof given === 'string' || Buffer.isBuffer(given) ? given.toString() : JSON.stringify(given);
+    if (Buffer.isBuffer(given)) text = decodeUtf8(given);
+    else text = typeof given === 'string' ? given : JSON.stringify(given);
     body = JSON.parse(text);
   } catch {
     // Reported below.
   }
   if (Buffer.byteLength(text) > maxBodyBytes) throw createTooLargeError();
-  if (!isObject(body)) throw new HttpError(400, 'STAN_INVALID_PARAMETER', 'the body must be a JSON object');
+  if (!isObject(body)) throw new HttpError(400, 'STAN_INVALID_PARAMETER', 'the body must be a JSON object in UTF-8');
   return body as Record<string, unknown>;
 }
 
