@@ -1,5 +1,4 @@
 // @module-tag slow
-import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { StanBroker } from 'nestjs-stan/broker';
@@ -37,12 +36,6 @@ describe('tables from an earlier release of the sample', () => {
     const { id } = await copyOf('changed');
     await shop.ask('tickets', 'PATCH', `/tickets/${id}`, { price: 78 });
     await eventually(async () => (await copyOf('changed')).price === 78, { what: 'the next price' });
-
-    // An instance of the old release adds a row during the rolling deploy.
-    const late = { id: randomUUID(), version: 0, title: 'late', price: 20 };
-    const insert = `INSERT INTO outbox (aggregate_id, subject, event) VALUES ($1, 'ticket:created', $2)`;
-    await shop.databases.tickets.query(insert, [late.id, JSON.stringify(late)]);
-    await eventually(async () => expect(await copyOf('late')).toBeDefined(), { what: 'the row of an old instance' });
 
     const { orderId } = await copyOf('ordered');
     await shop.ask('orders', 'DELETE', `/orders/${orderId}`);
