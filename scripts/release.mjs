@@ -1,4 +1,4 @@
-// `node scripts/release.mjs 1.2.3` names the unreleased section of the changelog and the new upgrade notes, sets the version
+// `node scripts/release.mjs 1.2.3` names the unreleased section of the changelog, sets the version
 // of the package and of the sample's image, records its API and commits. It tags that commit if the gate passes on it.
 // Before all that, it runs each part of .ci/long that has not yet passed on this code. A patch release may name the
 // parts that its changes reach: `node scripts/release.mjs 1.2.4 package site`. Options after those go to the grid.
@@ -33,13 +33,10 @@ run('npm', 'run', 'build');
 
 const date = new Date().toISOString().slice(0, 10);
 edit('CHANGELOG.md', (text) => text.replace('\n## Unreleased\n', `\n## ${version} (${date})\n`));
-edit('docs/reference/upgrading.md', (text) => text.replaceAll('- (unreleased)', `- (${version})`));
 for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]').split('\n'))
   edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');
 run('node', join(root, 'scripts', 'api-check.mjs'), '--write');
-// The version changes where the upgrade notes wrap, and the gate checks that.
-run('npm', 'run', 'format');
 run('git', 'commit', '-am', `Release ${version}`);
 const commit = git('rev-parse', 'HEAD');
 

@@ -10,11 +10,10 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 function release(gate: string, long = '', args = ['1.1.0']) {
   const cwd = mkdtempSync(join(tmpdir(), 'release-'));
   cleanUpAfterTest(() => rmSync(cwd, { recursive: true }));
-  const scripts = { build: 'exit 0', format: 'grep note docs/reference/upgrading.md >>CHANGELOG.md' };
+  const scripts = { build: 'exit 0' };
   const files = {
     'package.json': JSON.stringify({ name: 'example', version: '1.0.0', scripts }),
     'CHANGELOG.md': '# Changelog\n\n## Unreleased\n',
-    'docs/reference/upgrading.md': '# Upgrading\n\n- (unreleased) A note\n',
     'compose.yml': `image: ${['nestjs-stan-sample', '1.0.0'].join(':')}`,
     'scripts/release.mjs': readFileSync(new URL('../../../scripts/release.mjs', import.meta.url)),
     'scripts/api-check.mjs': '',
@@ -51,12 +50,8 @@ describe('the release script', () => {
     });
   });
 
-  it('gives the unreleased upgrade notes the version', () => {
-    expect(release('grep -F "(1.1.0) A note" docs/reference/upgrading.md')).toMatchObject({ status: 0 });
-  });
-
-  it('formats the edited files before it commits', () => {
-    expect(release('git show HEAD:CHANGELOG.md | grep -F "(1.1.0) A note"')).toMatchObject({ status: 0 });
+  it("gives the changelog's unreleased section the version", () => {
+    expect(release('git show HEAD:CHANGELOG.md | grep -F "## 1.1.0 ("')).toMatchObject({ status: 0 });
   });
 
   it('leaves no commit, tag or change if the gate fails', () => {
