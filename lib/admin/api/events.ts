@@ -95,7 +95,7 @@ export interface FoundEvent {
  * - `sent`: handled or still unacked; neither the broker nor an instance reports which.
  * - `failing`: an instance reports that its handler fails, or it waits for a retry.
  * - `acked`: handled or dead-lettered; a dead-letter queue could not be read in full.
- * - `handled`: acked, and not dead-lettered; but see `mayPredateSubscription`.
+ * - `handled`: acked, and not dead-lettered, even if it is parked or was skipped. See also `mayPredateSubscription`.
  * - `dead-lettered`: its dead letter is open or dropped.
  * - `replayed`: its dead letter was replayed, and the replay is not known to be acked.
  * - `handled-after-replay`: the replay is acked.

@@ -80,7 +80,7 @@ function describeEvent(event: FoundEvent, now: number): string[] {
     formatPayload(getBytes(event)),
     ...services.map(describeService),
     ...deadLetters.map(describeDeadLetter),
-    ...(records ?? []).map((record) => `event store: ${record.service}: ${describeRecord(record)}`),
+    ...(records ?? []).map(formatRecord),
     ...(records?.length === 0 ? ['event store: nothing about this event'] : []),
     ...(services.length === 0 ? ['no service reads this channel'] : []),
   ];
@@ -101,7 +101,9 @@ function describeService(at: EventAtService): string {
     at.mayPredateSubscription === true
       ? ', unless its subscription started after this event (the server does not record that)'
       : '';
-  return `${formatGroup(at)}: ${describeState(at)}${pattern}${caveat}`;
+  // An ack is no proof of success: a parked event is acked too, and may be skipped later.
+  const state = at.state === 'handled' ? 'acked' : describeState(at);
+  return `${formatGroup(at)}: ${state}${pattern}${caveat}`;
 }
 
 function describeState({ state, lastSent, unacked, offline, failure }: EventAtService): string {
@@ -130,6 +132,15 @@ function describeState({ state, lastSent, unacked, offline, failure }: EventAtSe
 function describeDeadLetter({ queue, sequence, service, state, error }: EventDeadLetter): string {
   const cause = error.cause === undefined ? '' : `; caused by ${error.cause}`;
   return `dead letter ${sequence} of ${queue}: ${service}, ${state}: ${error.name}: ${error.message}${cause}`;
+}
+
+/** A skip advances the stored version too, and leaves no record. */
+function formatRecord(record: EventRecord): string {
+  const state =
+    record.kind === 'version' && record.storedVersion >= record.version
+      ? `version ${record.version} was applied or skipped: ${record.stream} ${record.key} is at ${record.storedVersion}`
+      : describeRecord(record);
+  return `event store: ${record.service}: ${state}`;
 }
 
 function describeRecord(record: EventRecord): string {

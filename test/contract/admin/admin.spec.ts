@@ -183,7 +183,7 @@ contractByGroup(
       expect(unproven).toContain(service);
       expect(unproven).toHaveLength(admin.driver === 'stan' ? 2 : 1);
       const { out } = await runCommand(t.broker, 'find', subject, '--where', 'id=1');
-      expect(out).toContain(`${service}: handled, unless its subscription started after this event`);
+      expect(out).toContain(`${service}: acked, unless its subscription started after this event`);
     });
 
     it('says what is left if forget cannot delete the records, and fails in time if the database is silent', async () => {

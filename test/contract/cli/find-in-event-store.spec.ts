@@ -39,6 +39,20 @@ contract('find --database', (t) => {
     ]);
   });
 
+  it('does not print a skipped parked event as handled', async () => {
+    const fixture = await createVersionedService(t, postgres);
+    await fixture.start();
+    await fixture.publish(['a', 2]);
+    await t.eventually(async () => (await fixture.parked.list()).length === 1);
+    await fixture.parked.skip('ticket', 'a', 2);
+    await t.eventually(async () => (await t.broker.facts.pendingCount(fixture.subject)) === 0);
+    const { out } = await find(fixture.subject, fixture.schema, '--id', 'a.2');
+    expect(await fixture.effects()).toEqual([]);
+    expect(out).not.toContain('handled');
+    expect(out).toContain(`  ${fixture.service}: acked`);
+    expect(out).toContain('version 2 was applied or skipped: ticket a is at 2');
+  });
+
   it.each(['header', 'delivery', ({ id }: { id: string }) => id] as const)(
     'finds an event in the inbox by any kind of id: %s',
     async (id) => {

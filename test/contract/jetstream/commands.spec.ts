@@ -68,7 +68,7 @@ contract('the CLI on streams created by an operator', (t) => {
     const options = { ...durableQueue('audit'), startAt: { sequence: 2 } };
     await t.app({ controllers: [listenerFor(subject, options, () => undefined)] });
     await publish(subject, [2]);
-    await t.eventually(async () => (await run('find', subject, '--id', '2')).out.includes('audit: handled'));
+    await t.eventually(async () => (await run('find', subject, '--id', '2')).out.includes('audit: acked\n'));
     expect((await run('find', subject, '--id', '1')).out).toContain('audit: never sent');
   });
 

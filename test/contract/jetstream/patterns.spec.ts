@@ -112,7 +112,7 @@ contract(
       await (await t.client({ driver })).emitAsync(`${root}.de.created`, 1);
       await whenDead;
       const { out } = await runCommand(t.broker, 'find', `${root}.de.created`, '--sequence', '1');
-      expect(out).toContain(`: handled (by ${root}.*.created)`);
+      expect(out).toContain(`: acked (by ${root}.*.created)`);
       expect(out).toContain(`: gave up on it (by ${root}.>)`);
       await app.close();
       await start(['b', 'a'], false);
