@@ -124,6 +124,22 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     await shows(ticket, /17\.99/);
   });
 
+  it('reprices once for a double click, although the field has the next price by the second click', async () => {
+    const { page, ticket } = await openWithTicket('Gala', 10);
+    const prices: unknown[] = [];
+    page.on('request', (request) => request.method() === 'PATCH' && prices.push(request.postDataJSON().price));
+    const reprice = ticket.getByRole('button', { name: 'Reprice' });
+    await reprice.click();
+    await shows(ticket, /15\.00/);
+    await reprice.hover();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+    await ticket.getByLabel('New price').fill('99');
+    await ticket.getByLabel('New price').press('Enter');
+    await eventually(() => prices.includes(99));
+    expect(prices).toEqual([15, 99]);
+  });
+
   it('shows a new price while the service orders is down, and marks its table as out of date', async () => {
     const { page, ticket } = await openWithTicket('Theater', 10);
     // A killed instance is back too soon for a busy machine, so the gateway's response is kept.
