@@ -12,8 +12,9 @@ import { mergeHeaders } from '../core/payload/codec.js';
 import { nsPerMs } from '../core/util/clock.js';
 import { retainShape } from '../core/util/kept-shapes.js';
 import { takesTransactionKey } from './metadata/handler-metadata.js';
-import { pendingErrorKey } from './patches/pending-error.js';
-import type { PendingError } from './patches/pending-error.js';
+
+/** A symbol cannot clash with a member of a subclass, and apps log the context as JSON. @internal */
+export const pendingErrorKey = Symbol('nestjs-stan.pendingError');
 
 /**
  * The metadata of a handler's event, and `ack()` for the ack mode `'manual'`. Injected by `@Ctx()`.
@@ -201,6 +202,18 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
 }
 
 type ContextArgs = [delivery: HandlerDelivery, transaction?: unknown];
+
+/**
+ * An error of a run that exception filters or interceptors have received. They resolve it only with an observable that
+ * completes without a value, or by calling the method again with success. A value, such as the body of an HTTP response, says
+ * nothing about whether the work was done.
+ * @internal
+ */
+export interface PendingError {
+  readonly error: unknown;
+  /** Set once the run has given a value after the error. */
+  isReplacedByValue: boolean;
+}
 
 /** Also recognizes the contexts of other copies of this package. */
 export function isStanContext(value: unknown): value is StanContext {

@@ -1,16 +1,5 @@
-/** A symbol cannot clash with a member of a subclass, and apps log the context as JSON. */
-export const pendingErrorKey = Symbol('nestjs-stan.pendingError');
-
-/**
- * An error of a run that exception filters or interceptors have received. They resolve it only with an observable that
- * completes without a value, or by calling the method again with success. A value, such as the body of an HTTP response, says
- * nothing about whether the work was done.
- */
-export interface PendingError {
-  readonly error: unknown;
-  /** Set once the run has given a value after the error. */
-  isReplacedByValue: boolean;
-}
+import { pendingErrorKey } from '../stan-context.js';
+import type { PendingError } from '../stan-context.js';
 
 /** The part of `StanContext` that is used here. */
 export interface ErrorContext {
