@@ -5,7 +5,7 @@
 //   --baseline FOLDER   a built checkout; by default the last release is built from the git history
 //   --candidate FOLDER  a built checkout; by default this one, after `npm run build`
 //   --only REGEXP       selects cells by name, such as '^stan / backlog'
-//   --accept REGEXP     accepts the differences that match, besides the intended figures in compare.mjs
+//   --accept REGEXP     accepts the differences that match, besides the intended breaks in compare.mjs
 //   --verbose           also prints what is better
 import { execFileSync, fork } from 'node:child_process';
 import { once } from 'node:events';

@@ -9,20 +9,21 @@ const limits = {
   idleBytes: (before) => before * 1.1 + 500,
 };
 
-/** Figures that are worse on purpose, by the baseline's version and the cell. Each needs an upgrade note. */
-const intendedFigures = {
-  '0.7.0': {
-    // A backlog of `onDelivery` stays on the broker, and a handover on STAN takes 1.1 s from this cell's ack wait of 2 s.
-    'stan / short ack wait and deploy / onDelivery and concurrency 1 / no timeout': { finishedAfterMs: 43_912 },
-    // As in the other ack modes, a backlog leaves several pull requests open, each with its own heartbeats.
-    'jetstream / restart with latency / onDelivery and three lanes / no timeout': { idleBytes: 15_072 },
+/** What differs on purpose, by the baseline's version and the cell. Each entry needs an upgrade note. */
+const intendedBreaks = {
+  '1.0.5': {
+    'postgres / objects': {
+      "table column nestjs_stan.versions.digest of migrate: 'auto'": 'text',
+      'table column nestjs_stan.versions.digest of migrationSql()': 'text',
+    },
   },
 };
 
-/** Whether a regression stays within the figure that is intended for it. */
-export function isIntended(baselineVersion, cell, { what, to }) {
-  const figure = intendedFigures[baselineVersion]?.[cell]?.[what];
-  return figure !== undefined && to <= limits[what](figure);
+/** Whether a regression is listed as intended: a figure within its limit, or a database object with that definition. */
+export function isIntended(baselineVersion, cell, { what, to }, breaks = intendedBreaks) {
+  const intended = breaks[baselineVersion]?.[cell]?.[what];
+  if (intended === undefined) return false;
+  return what in limits ? to <= limits[what](intended) : to === intended;
 }
 
 /** Lists what is worse in the second result of a cell. Warnings are counted, since a release may reword them. */

@@ -140,14 +140,20 @@ class Shop {
   async expectBothCommandsToAgree(paused: string[] = []): Promise<void> {
     for (const release of ['old', 'new'] as const) {
       const read = async (...argv: string[]) => JSON.parse(await this.command(release, ...argv, '--json'));
-      const [pauses, deadLetters, schedules] = await Promise.all([
+      const [pauses, deadLetters, schedules, findings] = await Promise.all([
         read('paused'),
         read('dead-letters', 'list', '--service', 'orders'),
         read('schedules', 'list'),
+        // This exits with 1 for an error, and with 2 if it cannot read a source.
+        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl),
       ]);
       expect(pauses, release).toMatchObject(paused.map((subject) => ({ service: 'orders', subject })));
       expect(deadLetters, release).toMatchObject(this.refunds.map(() => ({ state: 'open' })));
       expect(schedules, release).toMatchObject([{ service: 'orders', subject: 'cron' }]);
+      const rules = findings.map(({ rule }) => rule);
+      expect(rules.includes('dead-letters'), release).toBe(this.refunds.length > 0);
+      for (const rule of ['health-unchecked', 'unhealthy', 'one-name-for-two'])
+        expect(rules, release).not.toContain(rule);
     }
   }
 

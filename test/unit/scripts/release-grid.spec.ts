@@ -38,13 +38,19 @@ it('the release grid allows a reworded warning and small shifts of time and traf
 });
 
 it('the release grid accepts an intended figure only for its baseline and cell, and up to its limit', () => {
-  const cell = 'jetstream / restart with latency / onDelivery and three lanes / no timeout';
+  const breaks = { '1.2.3': { 'stan / backlog': { idleBytes: 15_000 } } };
   const regression = { what: 'idleBytes', to: 15_100 };
-  expect(isIntended('0.7.0', cell, regression)).toBe(true);
-  expect(isIntended('1.0.0-rc.1', cell, regression)).toBe(false);
-  expect(isIntended('0.7.0', cell.replace('jetstream', 'stan'), regression)).toBe(false);
-  expect(isIntended('0.7.0', cell, { ...regression, to: 20_000 })).toBe(false);
-  expect(isIntended('0.7.0', cell, { what: 'repeatedRuns', to: 1 })).toBe(false);
+  expect(isIntended('1.2.3', 'stan / backlog', regression, breaks)).toBe(true);
+  expect(isIntended('1.2.4', 'stan / backlog', regression, breaks)).toBe(false);
+  expect(isIntended('1.2.3', 'jetstream / backlog', regression, breaks)).toBe(false);
+  expect(isIntended('1.2.3', 'stan / backlog', { ...regression, to: 20_000 }, breaks)).toBe(false);
+  expect(isIntended('1.2.3', 'stan / backlog', { what: 'repeatedRuns', to: 1 }, breaks)).toBe(false);
+});
+
+it('the release grid accepts an intended database object only with its listed definition', () => {
+  const breaks = { '1.2.3': { objects: { 'column digest': 'text' } } };
+  expect(isIntended('1.2.3', 'objects', { what: 'column digest', to: 'text' }, breaks)).toBe(true);
+  expect(isIntended('1.2.3', 'objects', { what: 'column digest', to: 'bytea' }, breaks)).toBe(false);
 });
 
 it('the last release is found by its tag, or else by the subject of its commit', () => {
