@@ -200,7 +200,10 @@ class Shop {
     const { url: NATS_URL, clusterId: NATS_CLUSTER_ID, monitoringUrl: NATS_MONITORING_URL, cliEnv } = this.t.broker;
     const env = { ...process.env, NATS_URL, NATS_CLUSTER_ID, NATS_MONITORING_URL, ...cliEnv };
     const program = join(this.checkouts[release], 'bin', 'nestjs-stan.js');
-    return (await promisify(execFile)(process.execPath, [program, ...argv], { env, timeout: 120_000 })).stdout;
+    const { stdout } = await promisify(execFile)(process.execPath, [program, ...argv], { env, timeout: 120_000 }).catch(
+      (cause) => Promise.reject(new Error(`${release}: ${cause.message}${cause.stdout}`, { cause })),
+    );
+    return stdout;
   }
 }
 

@@ -35,7 +35,9 @@ it('recovers an event of a lane that was lost in transit at a pause, before late
   const handled: number[] = [];
   @Module({
     imports: [StanModule.forRoot({ service: 'search', driver: jetstream() })],
-    controllers: [listenerFor('updated', { lane: () => 'a' }, (price: number) => void handled.push(price))],
+    controllers: [
+      listenerFor('updated', { lane: () => 'a', singleActive: false }, (price: number) => void handled.push(price)),
+    ],
   })
   class SearchModule {}
   const harness = await StanTestHarness.start({ module: SearchModule, broker: { jetstream: true, clock: 'real' } });
