@@ -31,23 +31,34 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
     named.set(name, toSchema(type));
     return name;
   };
+  /** Whether the same property also has a validator with one of these names. */
+  const hasValidator = ({ target, propertyName }: ValidatorMetadata, ...wanted: string[]): boolean =>
+    storage
+      .getTargetValidationMetadatas(target, '', false, false)
+      .some((other) => other.propertyName === propertyName && wanted.includes(other.name ?? ''));
+  // The keywords of the last validator win, so this would replace a stricter limit.
+  const isNotEmpty = (metadata: ValidatorMetadata): JsonSchema =>
+    hasValidator(metadata, 'minLength', 'isLength') ? {} : { minLength: 1 };
   const nestedValidation = (metadata: ValidatorMetadata): JsonSchema => {
     const declared = getDeclaredType(metadata);
-    const type = transformer?.findTypeMetadata(metadata.target, metadata.propertyName)?.typeFunction() ?? declared;
+    const type = getNestedType(transformer, metadata.target, metadata.propertyName) ?? declared;
     if (typeof type !== 'function' || builtIns.includes(type)) return {};
     const schema = { $ref: pointerTo(registerClass(type as PayloadClass)) };
     // `@ValidateNested()` checks the items of an array even without `each`.
-    return declared === Array && !metadata.each ? { type: 'array', items: schema } : schema;
+    const isList = declared === Array || hasValidator(metadata, 'isArray');
+    return isList && !metadata.each ? { type: 'array', items: schema } : schema;
   };
   const options = {
     refPointerPrefix: pointerTo(''),
     classValidatorMetadataStorage: storage,
     ...(transformer !== undefined && { classTransformerMetadataStorage: transformer }),
     // The built-in converter of nested classes refers to them by name, and names may clash.
-    additionalConverters: { ...validatorSchemas, nestedValidation },
+    additionalConverters: { ...validatorSchemas, isNotEmpty, nestedValidation },
   };
-  const toSchema = (type: PayloadClass): JsonSchema =>
-    allowAbsentValues(converter.targetConstructorToSchema(type, options) as JsonSchema, type, storage);
+  const toSchema = (type: PayloadClass): JsonSchema => {
+    const schema = converter.targetConstructorToSchema(type, options) as JsonSchema;
+    return allowAbsentValues(unwrapSingleObjects(schema, type, transformer), type, storage);
+  };
 
   return {
     toSchema,
@@ -66,7 +77,10 @@ interface Converter {
 
 /** The part of class-transformer's metadata storage that is used here. */
 interface TransformerStorage {
-  findTypeMetadata(target: PayloadClass, propertyName: string): { readonly typeFunction: () => unknown } | undefined;
+  findTypeMetadata(
+    target: PayloadClass,
+    propertyName: string,
+  ): { readonly typeFunction: (options: object) => unknown } | undefined;
 }
 
 /** The `design:type` of a property that has no class of its own. */
@@ -88,6 +102,41 @@ async function loadTransformerStorage(): Promise<TransformerStorage | undefined>
     readonly defaultMetadataStorage?: TransformerStorage;
   };
   return loaded.defaultMetadataStorage;
+}
+
+/** The class in the `@Type()` of a property. `Object` if the function chooses the class by the payload. */
+function getNestedType(transformer: TransformerStorage | undefined, type: PayloadClass, property: string): unknown {
+  const typeFunction = transformer?.findTypeMetadata(type, property)?.typeFunction;
+  const withoutPayload = {
+    property,
+    get object(): never {
+      throw new TypeError('a document has no payload');
+    },
+  };
+  try {
+    return typeFunction?.(withoutPayload);
+  } catch {
+    return Object;
+  }
+}
+
+/** The converter takes `@ValidateNested({ each: true })` for a list, but class-validator accepts it on an object too. */
+function unwrapSingleObjects(
+  schema: JsonSchema,
+  type: PayloadClass,
+  transformer: TransformerStorage | undefined,
+): JsonSchema {
+  if (typeof schema === 'boolean' || typeof schema['properties'] !== 'object') return schema;
+  const properties = Object.entries(schema['properties'] as Record<string, { items?: object }>).map(
+    ([name, property]) => {
+      const { items } = property;
+      if (items === undefined || !('$ref' in items)) return [name, property];
+      const declared: unknown = Reflect.getMetadata('design:type', type.prototype as object, name);
+      const isSingle = declared !== undefined && declared === getNestedType(transformer, type, name);
+      return [name, isSingle ? items : property];
+    },
+  );
+  return { ...schema, properties: Object.fromEntries(properties) as unknown };
 }
 
 /** These decorators do not check a missing property. */

@@ -2,6 +2,7 @@ import { errorText } from '../core/errors/describe.js';
 import { isClass, isStandardSchema } from '../core/payload/checkers.js';
 import type { PayloadClass, PayloadSchema } from '../core/payload/schemas.js';
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
+import { date } from './validator-schemas.js';
 
 /** A JSON Schema, draft 7. @publicApi */
 export type JsonSchema = boolean | { readonly [keyword: string]: unknown };
@@ -48,11 +49,22 @@ function standardJsonSchema(schema: Extract<PayloadSchema, { '~standard': unknow
     throw new AsyncApiError(`${name}: this schema of ${vendor} cannot be written as JSON Schema${help}`);
   }
   try {
-    return jsonSchema.input({ target });
+    const options =
+      vendor === 'zod' ? { target, libraryOptions: { unrepresentable: describeCoercedDate } } : { target };
+    return jsonSchema.input(options);
   } catch (cause) {
     const reason = errorText(cause);
     throw new AsyncApiError(`${name}: ${vendor} cannot write it as JSON Schema: ${reason}`, { cause });
   }
+}
+
+/** zod has no JSON Schema for `z.coerce.date()`. For any other type, `undefined` lets zod throw. */
+function describeCoercedDate({ zodSchema }: { readonly zodSchema: ZodType }): JsonSchema | undefined {
+  return zodSchema.def?.type === 'date' && zodSchema.def.coerce === true ? date : undefined;
+}
+
+interface ZodType {
+  readonly def?: { readonly type: string; readonly coerce?: boolean };
 }
 
 /**

@@ -12,7 +12,7 @@ export interface ValidatorMetadata {
 
 const text = { type: 'string' };
 // With `oneOf`, a tool that does not check formats finds two matches, and rejects every date.
-const date = { anyOf: ['date', 'date-time'].map((format) => ({ ...text, format })) };
+export const date = { anyOf: ['date', 'date-time'].map((format) => ({ ...text, format })) };
 // ISO 8601 has more forms than the formats of JSON Schema, such as a time without an offset.
 const isoDate = { ...text, description: 'ISO 8601' };
 
@@ -20,7 +20,6 @@ const isoDate = { ...text, description: 'ISO 8601' };
 export const validatorSchemas: Readonly<Record<string, Keywords | ((metadata: ValidatorMetadata) => Keywords)>> = {
   customValidation: (metadata) => (metadata.each ? {} : typeOf(primitiveTypes.get(getDeclaredType(metadata)))),
   isEmpty: { enum: ['', null] },
-  isNotEmpty: { minLength: 1 },
   isEnum: ({ constraints: [entity] }) => oneOfValues(Object.values(entity as object)),
   isIn: ({ constraints: [values] }) => oneOfValues(values as unknown[]),
   isNotIn: ({ constraints: [values] }) => ({ not: oneOfValues(values as unknown[]) }),

@@ -57,6 +57,8 @@ const validators: Record<string, [unknown, ...PropertyDecorator[]]> = {
   'a list of strings': [Array, v.IsArray(), v.IsString({ each: true })],
   'a list with a validator that the converter lacks': [Array, v.IsArray(), v.IsLocale({ each: true })],
   'a nested class': [Seat, v.IsObject(), v.ValidateNested(), Type(() => Seat)],
+  'a nested class with each': [Seat, v.IsObject(), v.ValidateNested({ each: true }), Type(() => Seat)],
+  'a nested list whose type is a union': [Object, v.IsArray(), v.ValidateNested(), Type(() => Seat)],
   'a nested list without each': [Array, v.IsArray(), v.ValidateNested(), Type(() => Seat)],
 };
 
@@ -108,6 +110,20 @@ describe("a contract's document", () => {
     expect([isValid({ value: new Date(0).toJSON() }), isValid({ value: true })]).toEqual([true, false]);
   });
 
+  it('accepts the JSON of a Date for z.coerce.date()', async () => {
+    const isValid = await compileDocument(z.object({ value: z.coerce.date() }));
+    expect([isValid({ value: new Date(0).toJSON() }), isValid({ value: true })]).toEqual([true, false]);
+  });
+
+  it('accepts each class that a @Type() chooses by the payload', async () => {
+    class Table {
+      @v.IsInt() size!: number;
+    }
+    const choose = Type((options) => (options?.object['kind'] === 'seat' ? Seat : Table));
+    const isValid = await compileDocument(createClass(Object, [v.ValidateNested(), choose]));
+    expect([isValid({ kind: 'seat', value: { row: 'A' } }), isValid({ value: { size: 2 } })]).toEqual([true, true]);
+  });
+
   const category = z.strictObject({
     name: z.string(),
     get children() {
@@ -142,6 +158,12 @@ describe('findBreakingChanges()', () => {
     const older = await createDocument(createClass(Number, [v.IsNumber(), v.IsNotEmpty()]));
     const newer = await createDocument(createClass(String, [v.IsString(), v.IsNotEmpty()]));
     expect(findBreakingChanges(older, newer)).toMatchObject([{ path: 'value', isNotice: false }]);
+  });
+
+  it('reports a longer @MinLength() below @IsNotEmpty()', async () => {
+    const older = await createDocument(createClass(String, [v.MinLength(3), v.IsNotEmpty()]));
+    const newer = await createDocument(createClass(String, [v.MinLength(8), v.IsNotEmpty()]));
+    expect(findBreakingChanges(newer, older)).toMatchObject([{ path: 'value', isNotice: false }]);
   });
 
   it.for([
