@@ -42,6 +42,24 @@ it('an upcast fails if it replaces a sent value that the old schema does not dec
     expect(await read(z.object({}), upcast, withValue(z.int()), sent)).toEqual({ value: 0 });
 });
 
+class Free {
+  @IsInt() value = 0;
+}
+
+it.each([
+  ['a schema', withValue(z.int().default(0))],
+  ['a class', Free],
+])('an upcast fails if it leaves such a value to the default of %s', async (_, next) => {
+  await expect(read(z.object({}), same, next, { value: 45 })).rejects.toThrow(/value: was sent/);
+  for (const sent of [{}, { value: 0 }]) expect(await read(z.object({}), same, next, sent)).toEqual({ value: 0 });
+});
+
+it('an upcast succeeds if it gives a Date for the time that was sent', async () => {
+  const value = new Date(0);
+  const next = withValue(z.coerce.date());
+  expect(await read(z.object({}), () => ({ value }), next, { value: value.toJSON() })).toEqual({ value });
+});
+
 it('a later upcast fails if it replaces such a value, but not if an earlier one has kept it', async () => {
   const readThird = (first, second) =>
     defineEvents({
