@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { type as ark } from 'arktype';
 import { Exclude, Expose, instanceToPlain, Transform, Type } from 'class-transformer';
 import { Allow, IsArray, IsDate, IsInt, IsOptional, IsString, ValidateNested } from 'class-validator';
-import { defineEvents, firstVersion, payload } from 'nestjs-stan';
+import { defineEvents, defineRequests, firstVersion, payload } from 'nestjs-stan';
 import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
@@ -44,6 +44,16 @@ describe('a contract checks the JSON', () => {
   });
 
   it.each([
+    ['a schema', user],
+    ['only a type', payload<{ id: number }>()],
+  ])('sends a request with %s as it was at the call', async (_, request) => {
+    const data = { id: 1 };
+    const sent = defineRequests({ find: { request } }).rules.get('find').toWire('request', data);
+    data.id = 2;
+    expect(await sent).toEqual({ id: 1 });
+  });
+
+  it.each([
     [{}, { schemaVersion: 2 }],
     [{ toJSON: () => ({ id: 1 }) }, { id: 1, schemaVersion: 2 }],
     [{ toJSON: () => ({ schemaVersion: 2, id: 1 }) }, { id: 1, schemaVersion: 2 }],
@@ -70,9 +80,27 @@ describe('a property that the contract does not declare', () => {
     @IsString() plan = 'free';
   }
 
+  /** Like `toStandardJsonSchema()` for a schema with an action that JSON Schema lacks. */
+  const trimming = {
+    '~standard': {
+      ...v.object({ id: v.number(), plan: v.optional(v.pipe(v.string(), v.trim()), 'free') })['~standard'],
+      jsonSchema: {
+        input({ libraryOptions }) {
+          if (libraryOptions.errorMode !== 'ignore') throw new Error('The "trim" action cannot be converted');
+          return { properties: { id: {}, plan: { default: 'free' } } };
+        },
+      },
+    },
+  };
+
   it.each([
     ['zod', user],
+    ['valibot with a JSON Schema, a default and trim()', trimming],
     ['zod with a default', user.extend({ plan: z.string().default('free') })],
+    [
+      'zod with a default beside a transform',
+      user.extend({ fees: z.array(z.number().transform(toCents)).default([]) }),
+    ],
     ['valibot', v.object({ id: v.number() })],
     ['a class', User],
     ['a class with a default', WithDefault],
@@ -85,6 +113,14 @@ describe('a property that the contract does not declare', () => {
     expect(JSON.stringify(await defineEvents({ event: schema }).read('event', { id: 1, secret: 'a' }))).not.toMatch(
       'secret',
     );
+  });
+
+  it('is refused if the class reads it only under its exposed name', async () => {
+    class Referred extends User {
+      @Expose({ name: 'referrer_id' }) @IsOptional() @IsInt() referrerId?: number;
+    }
+    expect(await getRefusedPaths(Referred, { id: 1, referrerId: 2 })).toEqual(['referrerId']);
+    expect(await send(Referred, { id: 1, referrer_id: 2 })).toEqual({ id: 1, referrer_id: 2 });
   });
 
   it('is refused inside lists, tuples and recursive schemas', async () => {
@@ -165,6 +201,13 @@ describe('a toJSON() that leaves out a property', () => {
     expect(await send(user, entity)).toEqual({ id: 1 });
   });
 
+  it('is refused for a getter only if that has a value or throws', async () => {
+    const withGetter = (get: () => unknown) => Object.defineProperty({ ...entity }, 'plan', { get });
+    const [unset, set, unloaded] = [() => undefined, () => 'pro', () => expect.unreachable()].map(withGetter);
+    expect(await send(member, unset)).toEqual({ id: 1 });
+    for (const data of [set, unloaded]) expect(await getRefusedPaths(member, data)).toEqual(['plan']);
+  });
+
   it('is accepted if it writes the property under its exposed name', async () => {
     class Renaming {
       @Expose({ name: 'user_id' }) @IsInt() id = 1;
@@ -186,8 +229,16 @@ describe('a default', () => {
     at: z.coerce.date().default(() => new Date()),
   });
 
+  const transformed = generated.extend({
+    at: z.iso
+      .datetime()
+      .transform((text) => new Date(text))
+      .default(() => new Date()),
+  });
+
   it.each([
     ['a class', Generated],
+    ['a schema with a transform', transformed],
     ['a schema', generated],
   ])('is generated once for each event by %s, and sent', async (_, schema) => {
     const [first, second] = [await send(schema, {}), await send(schema, {})];
