@@ -156,14 +156,10 @@ contract(
       expect(new Set(runs.map(({ dueAt }) => dueAt)).size).toBe(1);
     });
 
-    it('start with noOverlap beside an inbox, and warn on STAN unless the schedule is off', async () => {
+    t.only('stanWire', 'fail to start with noOverlap beside an inbox, unless the schedule is off', async () => {
       const { start } = createJob('0 2 * * *', { noOverlap: true, inbox: { id: 'header' } });
-      const countWarnings = async (options = {}) => {
-        const { log } = await start({ store: new MemoryEventStore(), ...options });
-        return log.filter(({ level, text }) => level === 'warn' && /Jobs.run.*noOverlap/.test(text)).length;
-      };
-      expect(await countWarnings()).toBe(t.broker.features.stanWire ? 1 : 0);
-      expect(await countWarnings({ schedules: false })).toBe(0);
+      await expect(start({ store: new MemoryEventStore() })).rejects.toThrow(/"noOverlap" of Jobs.run/);
+      await start({ store: new MemoryEventStore(), schedules: false });
     });
 
     t.only('stanWire', 'fail to start with noOverlap', async () => {

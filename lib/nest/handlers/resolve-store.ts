@@ -34,17 +34,27 @@ export function resolveCronStore(
   handlers: readonly SubscribableHandler[],
   isInHarness: boolean,
 ): StanEventStore | undefined {
-  const scheduled = handlers.filter(({ cron }) => cron?.isOff === false);
-  if (scheduled[0] === undefined || options.connection.driver !== undefined) return undefined;
-  const inHarness = (remedy: string): string =>
-    isInHarness ? ` (pass the test harness ${remedy}, or schedules: false)` : '';
-  const exclusive = scheduled.find(({ cron }) => cron?.noOverlap === true);
-  if (exclusive !== undefined) {
-    const conflict = `is not supported on NATS Streaming; use JetStream${inHarness("broker: 'jetstream'")}`;
-    throw new InvalidOptionError('noOverlap', 'false', true, { owner: exclusive.name, conflict });
-  }
-  const remedy = inHarness("server: { store: new MemoryEventStore() }, broker: 'jetstream'");
-  return requireStore(options, `the @StanCron of ${scheduled[0].name} on NATS Streaming`, remedy);
+  const scheduled = handlers.find(({ cron }) => cron?.isOff === false);
+  if (scheduled === undefined || options.connection.driver !== undefined) return undefined;
+  const remedy = isInHarness ? adviseHarness("server: { store: new MemoryEventStore() }, broker: 'jetstream'") : '';
+  return requireStore(options, `the @StanCron of ${scheduled.name} on NATS Streaming`, remedy);
+}
+
+/** @throws InvalidOptionError (STAN_INVALID_OPTION) for `noOverlap` on STAN, where the runs would overlap */
+export function assertNoOverlapSupported(
+  options: ResolvedServerOptions,
+  handlers: readonly SubscribableHandler[],
+  isInHarness: boolean,
+): void {
+  const exclusive = handlers.find(({ cron }) => cron?.isOff === false && cron.noOverlap);
+  if (exclusive === undefined || options.connection.driver !== undefined) return;
+  const remedy = isInHarness ? adviseHarness("broker: 'jetstream'") : ', or remove the option';
+  const conflict = `is not supported on NATS Streaming; use JetStream${remedy}`;
+  throw new InvalidOptionError('noOverlap', 'false', true, { owner: exclusive.name, conflict });
+}
+
+function adviseHarness(remedy: string): string {
+  return ` (pass the test harness ${remedy}, or schedules: false)`;
 }
 
 /** With `inbox` or `version`, the event store counts the runs of an event. */

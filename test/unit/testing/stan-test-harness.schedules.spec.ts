@@ -94,6 +94,20 @@ describe.each([
 });
 
 describe('a schedule with noOverlap in a harness', () => {
+  it('starts on STAN if a handler has an inbox', async () => {
+    @Controller()
+    class Jobs {
+      @StanCron('jobs', '* * * * * *', { noOverlap: true, inbox: { id: 'header' } })
+      run(): void {}
+    }
+    @Module({ imports: [StanModule.forRoot({ service: 'jobs', store: new MemoryEventStore() })], controllers: [Jobs] })
+    class JobsModule {}
+    const harness = await StanTestHarness.start({ module: JobsModule });
+    cleanUpAfterTest(() => harness.close());
+    await harness.advance('1s');
+    await harness.handled('jobs');
+  });
+
   it('skips the due times of a blocked run, and no others', async () => {
     const released = latch();
     let runCount = 0;
