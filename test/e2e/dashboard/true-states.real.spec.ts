@@ -60,6 +60,21 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         await eventually(() => expect(handled).toEqual(['a']), patient);
       });
 
+      it('pauses and resumes a broadcast handler on all instances from the row of one', async () => {
+        for (const clientId of ['rates-0', 'rates-1'])
+          await start('rates', ['rate.changed'], () => 0, broadcast(), { clientId });
+        const page = await open(`${(await startDashboard()).url}#/?q=rate.changed`);
+        const table = page.getByRole('region', { name: 'Subscriptions' });
+        await shows(table, /(rate\.changed Up to date.*){2}/);
+        await pause(page);
+        await shows(table, /(rate\.changed Paused by .* unknown .*Resume.*){2}/);
+        await table
+          .getByRole('button', { name: /^Resume/ })
+          .last()
+          .click();
+        await shows(table, /(rate\.changed Up to date.*){2}/);
+      });
+
       it('shows a pause and its backlog during a long run', async () => {
         const [started, finished] = [latch(), latch()];
         const { client } = await start('export', ['export.due'], () => (started.open(), finished.promise));
@@ -203,13 +218,18 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
       });
 
       it('keeps each filter box in line with its list after Back and after a click on the tab', async () => {
+        const { client } = await start('filter', ['filter.due'], () => {
+          throw new NonRetriableException('no');
+        });
+        await client.emitAsync('filter.due', {});
+        await untilStored('filter:dead', 1);
         const { url } = await startDashboard();
         const page = await open(url);
-        for (const [hash, name] of [
-          ['dead-letters?service=drop', 'q'],
-          ['waiting', 'q'],
-          ['waiting', 'service'],
-          ['waiting', 'subject'],
+        for (const [hash, tab, name] of [
+          ['dead-letters?service=filter', 'Dead letters', 'q'],
+          ['waiting', 'Waiting', 'q'],
+          ['waiting', 'Waiting', 'service'],
+          ['waiting', 'Waiting', 'subject'],
         ]) {
           await page.goto(`${url}#/${hash}`);
           const box = page.locator(`input[name=${name}]`);
@@ -220,8 +240,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
           }
           await page.goBack();
           await eventually(async () => expect(await box.inputValue()).toBe('one'));
-          if (hash !== 'waiting') continue;
-          await page.getByRole('navigation').getByRole('link', { name: 'Waiting' }).click();
+          await page.getByRole('navigation').getByRole('link', { name: tab }).click();
           await eventually(async () => expect(await box.inputValue()).toBe(''));
         }
       });
@@ -253,7 +272,10 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
 });
 
 async function pause(page: Page): Promise<void> {
-  await page.getByRole('button', { name: /^Pause / }).click();
+  await page
+    .getByRole('button', { name: /^Pause / })
+    .first()
+    .click();
   await page.getByRole('button', { name: 'Pause', exact: true }).click();
   await shows(page.locator('.notice'), /is paused on/);
 }
