@@ -61,6 +61,15 @@ function chooseTheme(theme) {
   document.getElementById('theme').textContent = theme === 'dark' ? 'Light' : 'Dark';
 }
 
+/** The second click would repeat the action, undo a switch, or hit a button that has just moved under the pointer. */
+function ignoreSecondClick(event) {
+  if (event.detail < 2 || !event.target.closest('button')) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
+document.addEventListener('click', ignoreSecondClick, { capture: true });
+
 document.getElementById('new-ticket').addEventListener('submit', (event) => {
   event.preventDefault();
   const form = event.target;

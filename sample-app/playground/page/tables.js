@@ -105,10 +105,6 @@ function fillTicket(row, ticket, copy, isOrdered) {
   if (form.dataset.ready) return;
   form.dataset.ready = 'yes';
   form.elements.price.value = String(Math.round(ticket.price + 5));
-  // By the second click of a double click, the field already suggests the next price.
-  form.querySelector('[type=submit]').addEventListener('click', (event) => {
-    if (event.detail > 1) event.preventDefault();
-  });
   form.addEventListener('submit', (event) => {
     event.preventDefault();
     const price = Number(form.elements.price.value);

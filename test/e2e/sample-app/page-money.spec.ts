@@ -140,6 +140,16 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     expect(prices).toEqual([15, 99]);
   });
 
+  it('changes the price twenty times for a double click on ×20', async () => {
+    const { page, ticket } = await openWithTicket('Revue', 10);
+    const path = `/api/tickets/${await ticket.getAttribute('data-id')}`;
+    const methods: string[] = [];
+    page.on('request', (request) => request.url().endsWith(path) && methods.push(request.method()));
+    await ticket.getByRole('button', { name: '×20' }).dblclick();
+    await shows(ticket, /30\.00/);
+    expect(methods).toEqual(['GET', ...Array<string>(20).fill('PATCH')]);
+  });
+
   it('shows a new price while the service orders is down, and marks its table as out of date', async () => {
     const { page, ticket } = await openWithTicket('Theater', 10);
     // A killed instance is back too soon for a busy machine, so the gateway's response is kept.
