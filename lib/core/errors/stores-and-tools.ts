@@ -49,7 +49,8 @@ export class EarlyCommitError extends StanError {
 
 /**
  * A handler with `inbox` or `version` tried to write, or to begin a transaction, through another connection of the event
- * store's pool. The statement was not sent, and the run fails even if the handler catches this error.
+ * store's pool, or on MongoDB with `store.transaction()`. The statement was not sent, and the run fails even if the handler
+ * catches this error.
  * @publicApi
  */
 export class OutsideWriteError extends StanError {

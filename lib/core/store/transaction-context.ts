@@ -1,15 +1,21 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 /**
- * Set within a transaction of the Postgres store. It serves several purposes, since before Node 24 each `AsyncLocalStorage`
- * slows down every promise of the process.
+ * Set within a transaction of the Postgres store, and within a handler of the MongoDB store. It serves several purposes, since
+ * before Node 24 each `AsyncLocalStorage` slows down every promise of the process.
  */
-export const storeContext = new AsyncLocalStorage<{ readonly watch?: unknown } | undefined>();
+export const storeContext = new AsyncLocalStorage<StoreScope | undefined>();
+
+interface StoreScope {
+  readonly watch?: unknown;
+  /** Throws if the running handler may not begin a transaction with `owner`. */
+  readonly assertMayBegin?: ((owner: object) => void) | undefined;
+}
 
 /**
- * Lets `work` write through other connections of the event store's pool while a handler with `inbox` or `version` is running,
- * as for an audit log. A rollback does not undo these writes, and a retry repeats them. Statements that use the handler's
- * transaction stay in it.
+ * Lets `work` write through other connections of the event store's pool, or call `store.transaction()`, while a handler with
+ * `inbox` or `version` is running, as for an audit log. A rollback does not undo these writes, and a retry repeats them.
+ * Statements that use the handler's transaction stay in it.
  * @example
  * ```ts
  * await allowOutsideWrites(() => this.auditRepository.insert({ action: 'payment attempted' }));
@@ -24,5 +30,6 @@ export function allowOutsideWrites<T>(work: () => T | PromiseLike<T>): Promise<T
 /** For the package's own work, which a handler may call or wake. */
 export function withoutWriteWatch<T>(work: () => T): T {
   const scope = storeContext.getStore();
-  return scope?.watch === undefined ? work() : storeContext.run({ ...scope, watch: undefined }, work);
+  if ((scope?.watch ?? scope?.assertMayBegin) === undefined) return work();
+  return storeContext.run({ ...scope, watch: undefined, assertMayBegin: undefined }, work);
 }

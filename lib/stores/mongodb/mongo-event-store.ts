@@ -19,6 +19,7 @@ import type { OutboxStore } from '../../core/store/outbox-store.js';
 import { InboxRetention, retentionRecord } from '../../core/store/retention.js';
 import type { StoreAdmin } from '../../core/store/store-admin.js';
 import { pollTimeoutMs, scanTimeoutMs, withStoreTimeout } from '../../core/store/store-timeout.js';
+import { storeContext } from '../../core/store/transaction-context.js';
 import type { StanMongo } from './adapters.js';
 import { entityId, foundDocument, toDocument, toKey, toParkedEvent, toVersionFilter } from './documents.js';
 import {
@@ -33,6 +34,7 @@ import {
 } from './driver.js';
 import type { MongoCollection, MongoDatabase, MongoDocument } from './driver.js';
 import { MongoEventStoreOptions } from './mongo-event-store.options.js';
+import { rejectNestedTransactions } from './nested-transactions.js';
 import { MongoOutbox } from './outbox.js';
 import { createMongoAdmin } from './store-admin.js';
 import { Transactions } from './transactions.js';
@@ -118,7 +120,19 @@ export class MongoEventStore<Session = unknown> extends StanEventStore<Session> 
     return this.transactions.readLimit();
   }
 
+  /** Refuses only a nested `transaction()`: the store cannot see a write that lacks the session. */
+  override watchWrites(
+    _session: Session,
+    handler: () => Promise<void>,
+    _onEscape: (write: string, table?: string) => void,
+    handlerName = 'the handler',
+  ): Promise<void> {
+    return rejectNestedTransactions(this.transactions, handlerName, handler);
+  }
+
+  /** @throws OutsideWriteError (STAN_OUTSIDE_WRITE) within a handler that has `inbox` or `version` */
   override async transaction<T>(work: (session: Session) => Promise<T>): Promise<T> {
+    storeContext.getStore()?.assertMayBegin?.(this.transactions);
     let used: Session | undefined;
     const result = await this.transactions.run((session) => work((used = session)));
     this.commitListeners.notify(used);

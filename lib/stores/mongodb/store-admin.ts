@@ -1,6 +1,7 @@
 import type { StanEventStore } from '../../core/store/event-store.js';
 import type { OutboxAdmin } from '../../core/store/outbox-admin.js';
 import type { EntityName, ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store/store-admin.js';
+import { withoutWriteWatch } from '../../core/store/transaction-context.js';
 import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';
 import { readEventRecords } from './event-records.js';
@@ -44,11 +45,11 @@ export function createMongoAdmin<Session>(
     listParked: async (filter, limit) => listParked(await getParked(), `${prefix}.versions`, filter, limit),
     retryParked: async (entity) => {
       const store = await getStore();
-      return store.transaction((session) => store.retryParked(session, entity));
+      return withoutWriteWatch(() => store.transaction((session) => store.retryParked(session, entity)));
     },
     skipVersions: async (entity, version) => {
       const store = await getStore();
-      return store.transaction((session) => store.skip(session, { ...entity, version }));
+      return withoutWriteWatch(() => store.transaction((session) => store.skip(session, { ...entity, version })));
     },
   };
 }
