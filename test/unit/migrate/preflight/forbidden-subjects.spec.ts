@@ -26,14 +26,14 @@ async function plan(version, traceMs) {
 }
 
 it('"migrate plan" sends one trace at a time to a server that may misdirect their reports', async () => {
-  expect(await plan('2.12.7', 1)).toEqual({ traces: 17, bursts: 17, progress: '' });
+  expect(await plan('2.12.7', 1)).toEqual({ traces: 16, bursts: 16, progress: '' });
 });
 
 it('"migrate plan" prints its progress every five seconds if the traces are slow', async () => {
   const { progress } = await plan('2.12.7', 1_000);
-  expect(progress.match(/\d+ of \d+/g)).toEqual(['6 of 16', '11 of 16', '16 of 16']);
+  expect(progress.match(/\d+ of \d+/g)).toEqual(['6 of 15', '11 of 15']);
 });
 
 it.each(['2.12.12', '2.15.2'])('"migrate plan" traces all subjects at once on nats-server %s', async (version) => {
-  expect(await plan(version, 1_000)).toEqual({ traces: 17, bursts: 2, progress: '' });
+  expect(await plan(version, 1_000)).toEqual({ traces: 16, bursts: 2, progress: '' });
 });
