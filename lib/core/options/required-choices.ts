@@ -12,7 +12,8 @@ export function assertDurableChosen(given: StanSubscriptionOptions, owner: strin
   const conflict =
     'is not set, so the handler would never get the events that are published during a restart or a deploy; ' +
     "set the option service, as in new ServerStan({ service: 'orders', ... }), or pass the app.get(ServerStan) of " +
-    'StanModule.forRoot() as the strategy. If the handler may miss those events, use broadcast() or durableName: false';
+    "StanModule.forRoot() as the strategy. A new service starts at the oldest stored event, unless you set startAt: 'new'. " +
+    'If the handler may miss the events of a deploy, use broadcast() or durableName: false';
   throw new InvalidOptionError('durableName', 'a name, or false', undefined, { owner, conflict });
 }
 

@@ -23,6 +23,10 @@ describe('a handler without a durable', () => {
     expect(check(options)).toMatch(/^option "durableName" of Orders.placed [^;]*; set the option service/);
   });
 
+  it('says that the advised service would start at the oldest event', () => {
+    expect(check({})).toContain("starts at the oldest stored event, unless you set startAt: 'new'");
+  });
+
   it.each([{ durableName: false }, { queueGroup: false }, broadcast(), { startAt: 'new' }, durableQueue('orders')])(
     'starts if the handler or its server has %j',
     (subscription) => {
