@@ -25,6 +25,7 @@ import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
 import type { Clock } from '../core/util/clock.js';
+import { hideInternals } from '../core/util/hide-internals.js';
 import type { ClientStan } from './client-stan.js';
 import { checkStoreSetup } from './diagnostics/store-setup.js';
 import type { PayloadOf, SubjectOf } from './event-contract.js';
@@ -47,6 +48,10 @@ import { assertPattern } from './metadata/handler-metadata.js';
 export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   implements OnApplicationBootstrap, OnModuleDestroy
 {
+  static {
+    hideInternals(this.prototype);
+  }
+
   private readonly logger = new SafeLogger(StanOutbox.name);
   /** The last pending call on each transaction. */
   private readonly lastCalls = new WeakMap<

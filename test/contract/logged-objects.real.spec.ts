@@ -36,7 +36,7 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s with a password',
       const added = batch.add(data, context);
       leaks.push(...findLeaks({ batch }));
       await added;
-      leaks.push(...findLeaks({ context, message: context.getMessage() }));
+      leaks.push(...findLeaks({ context, args: context.getArgs(), message: context.getMessage() }));
       handled += 1;
     };
     @Controller()
@@ -46,7 +46,9 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s with a password',
         return findLeaks({ requestContext });
       }
     }
-    const [telemetry, store, registry] = [openTelemetry(), new MemoryEventStore(), new Registry()];
+    const [telemetry, registry] = [openTelemetry(), new Registry()];
+    // Like a custom store, or the open transaction of a database, it leads to a password.
+    const store = Object.assign(new MemoryEventStore(), { url });
     const { app, server, client, health } = await startServiceApp(
       { url, clusterId: real.clusterId, driver },
       {
@@ -71,7 +73,6 @@ describe.each(['stan', 'jetstream'] as const)('a service on %s with a password',
       health,
       driver,
       telemetry,
-      store,
       registry,
       emitted,
       receipt,
