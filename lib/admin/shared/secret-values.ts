@@ -62,7 +62,7 @@ interface Name {
 }
 
 const assignment = /\s*(?:=>|[:=])\s*/y;
-const valueField = /\s*,\s*\\*["']?values?\\*["']?\s*:\s*/iy;
+const valueField = /\s*,\s*(\\*["']|)values?\1\s*:\s*/iy;
 const nameField = /\s*,\s*\\*["']?(?:name|key)\\*["']?\s*:\s*\\*["']([\w.-]+)/iy;
 const nextItem = /\s*,\s*(?=\\*["'[])/y;
 
@@ -103,6 +103,8 @@ function findAfterBareName(text: string, name: Name, isSecret: IsSecret): Edit |
   }
   const isTag = text[name.to] === '>' && /<(?:\w+:)?$/.test(text.slice(Math.max(0, name.from - 20), name.from));
   if (isTag) return toEdit(text, name.to + 1, /<\//g);
+  // Postgres reports a violated constraint as `Key (token)=(…) already exists`.
+  if (text.startsWith(')=(', name.to)) return toEdit(text, name.to + 3, /\) /g);
   const parameter = skip(equals, text, name.to);
   const value = parameter ?? skip(colon, text, name.to);
   if (value === undefined) return undefined;

@@ -64,6 +64,7 @@ describe('Redactor', () => {
     ['client_secret=hunter2&grant_type=a', 'client_secret=[redacted]&grant_type=a'],
     ['user[password]=hunter2&user%5Btoken%5D=hunter2', 'user[password]=[redacted]&user%5Btoken%5D=[redacted]'],
     ['host=db card_number=hunter2 user=a', 'host=db card_number=[redacted] user=a'],
+    ['Key (token)=(hunter2) already exists.', 'Key (token)=([redacted]) already exists.'],
     ['Authorization: Bearer hunter2\r\nHost: a', 'Authorization: [redacted]\r\nHost: a'],
     ['it failed (Cookie: a=hunter2; b=hunter2); retrying', 'it failed (Cookie: [redacted]); retrying'],
     ['name="password"\r\n\r\nhunter2\r\n--a', 'name="password"\r\n\r\n[redacted]\r\n--a'],
@@ -91,6 +92,7 @@ describe('Redactor', () => {
   it.each([
     '{"note":"token","tags":["password"]}',
     '{"token":',
+    '{"field":"password","value: too short":true,"a":"b"}',
     'TokenExpiredError: jwt expired\n    at Tokens.verify (/app/token.service.ts:12:5)',
     'nestjs-stan resume password:reset --service tokens',
   ])('leaves %j, which only mentions a secret name', (text) => {
