@@ -1,7 +1,7 @@
 import { replayedSubject } from '../../core/dead-letters/dead-letter.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { listed } from '../../core/errors/describe.js';
-import { formatShellOption, resumeCommand } from '../../core/errors/shell-command.js';
+import { formatShellOption, resumeCommand, shellQuote } from '../../core/errors/shell-command.js';
 import { activePauses, findGroupPause } from '../../core/instances/pauses.js';
 import { runsSuffix } from '../../core/options/service.js';
 import { covers } from '../../core/options/subject-patterns.js';
@@ -43,8 +43,8 @@ export function assertOneMeaning({ service, durable, target }: Wanted): void {
   const groups = new Set([service, ...others.map(({ group }) => group).sort()]);
   throw new AdminError(
     'STAN_REJECTED',
-    `"${service}" has several groups: name all of them with '${service}/*', or one of ` +
-      `${listed([...groups].map((group) => `"${service}/${group}"`))}; nothing was changed`,
+    `"${service}" has several groups: name all of them with ${shellQuote(`${service}/*`)}, or one of ` +
+      `${listed([...groups].map((group) => shellQuote(`${service}/${group}`)))}; nothing was changed`,
   );
 }
 

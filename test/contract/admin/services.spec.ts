@@ -105,6 +105,12 @@ contract(
       expect(new Set(second.durables.map(({ durableName }) => durableName))).toEqual(new Set([group]));
     });
 
+    it('quotes a group for the shell when forget asks for one', async () => {
+      const { service, group, app, admin } = await startOrders({}, undefined, fresh('$eu'));
+      await app.close();
+      await expect(admin.forget({ service })).rejects.toThrow(`'${service}/${group}'`);
+    });
+
     it('keeps the dead letter of a group that is gone open, and replays it once the group runs elsewhere', async () => {
       let isFixed = false;
       const { service, group, subject, app, start, admin, emit } = await startOrders({}, () => {

@@ -163,7 +163,7 @@ describe('forget for a service with other groups', () => {
 
   it('changes nothing, and offers all groups or one', async () => {
     const { run, removed } = createFixture({ target: { others: [other] } });
-    await expect(run()).rejects.toThrow(/'orders\/\*', or one of "orders\/orders".*"orders\/mails"/);
+    await expect(run()).rejects.toThrow(/'orders\/\*', or one of orders\/orders, .*orders\/mails/);
     expect(removed).toEqual([]);
   });
 
