@@ -15,7 +15,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.job }} has a problem of the kind {{ $labels.kind }}{{ with $labels.subject }} on {{ . }}{{ end }}'
-          description: 'Its health is degraded. The health check and nestjs-stan doctor give the cause and the fix.'
+          description: 'Its health is degraded. Its log and nestjs-stan doctor give the cause and the fix.'
       - alert: StanDoctorError
         # This rule and the next two need nestjs-stan exporter.
         expr: max by (job, rule) (stan_doctor_findings{severity="error"}) > 0

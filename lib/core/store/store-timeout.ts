@@ -52,7 +52,7 @@ export async function withStoreTimeout<T>(
 const prepareTimeoutMs = 600_000;
 
 /**
- * Waits for a store's `prepare()` at the start. Meanwhile health names the store, and a warning does if it takes long.
+ * Waits for a store's `prepare()` at the start. Meanwhile `problems()` names the store, and a warning does if it takes long.
  * @throws StoreTimeoutError (STAN_STORE_TIMEOUT) after ten minutes
  */
 export async function waitForPrepare(

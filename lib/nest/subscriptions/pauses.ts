@@ -103,6 +103,6 @@ export interface PauseOptions {
   readonly subject: string;
   /** Resumes the subject automatically after this time. Unit: milliseconds. */
   readonly forMs?: number;
-  /** Who pauses it, as health and `paused` report it. @defaultValue the client id */
+  /** Who pauses it, as `problems()` and `paused` report it. @defaultValue the client id */
   readonly by?: string;
 }
