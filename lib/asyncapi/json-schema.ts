@@ -60,7 +60,8 @@ function standardJsonSchema(schema: Extract<PayloadSchema, { '~standard': unknow
 
 /** zod has no JSON Schema for `z.coerce.date()`. For any other type, `undefined` lets zod throw. */
 function describeCoercedDate({ zodSchema }: { readonly zodSchema: ZodType }): JsonSchema | undefined {
-  return zodSchema.def?.type === 'date' && zodSchema.def.coerce === true ? date : undefined;
+  const isCoerced = zodSchema.def?.type === 'date' && zodSchema.def.coerce === true;
+  return isCoerced ? { anyOf: [...date.anyOf, { type: 'number' }] } : undefined;
 }
 
 interface ZodType {

@@ -110,9 +110,9 @@ describe("a contract's document", () => {
     expect([isValid({ value: new Date(0).toJSON() }), isValid({ value: true })]).toEqual([true, false]);
   });
 
-  it('accepts the JSON of a Date for z.coerce.date()', async () => {
+  it('accepts the JSON of a Date, or milliseconds, for z.coerce.date()', async () => {
     const isValid = await compileDocument(z.object({ value: z.coerce.date() }));
-    expect([isValid({ value: new Date(0).toJSON() }), isValid({ value: true })]).toEqual([true, false]);
+    expect([new Date(0).toJSON(), 0, {}].map((value) => isValid({ value }))).toEqual([true, true, false]);
   });
 
   it('accepts each class that a @Type() chooses by the payload', async () => {
