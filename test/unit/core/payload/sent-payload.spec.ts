@@ -269,6 +269,26 @@ describe('a default', () => {
     expect(await send(schema, {})).toEqual({ plan: 'free' });
   });
 
+  it('is sent at any depth, beside the version', async () => {
+    const plan = z.object({ plan: z.string().default('a "b"') });
+    const sendSecond = (schema, data: unknown) => send(firstVersion(user).next(schema, String), data);
+    expect(await sendSecond(plan, {})).toEqual({ plan: 'a "b"', schemaVersion: 2 });
+    expect(await sendSecond(plan.extend({ owner: plan }), { owner: {} })).toEqual({
+      plan: 'a "b"',
+      owner: { plan: 'a "b"' },
+      schemaVersion: 2,
+    });
+  });
+
+  it('is sent in a request', async () => {
+    const rules = defineRequests({ find: { request: generated } }).rules.get('find');
+    expect(await rules.toWire('request', {})).toEqual({ id: expect.any(String), at: expect.any(String) });
+  });
+
+  it('is not sent for the version field', async () => {
+    expect(await send(user.extend({ schemaVersion: z.string().default('1.0') }), { id: 1 })).toEqual({ id: 1 });
+  });
+
   it('that is rejected costs no check for each item of a list', async () => {
     let checks = 0;
     const item = z.object({ plan: z.string().default('free'), code: z.string().min(1).default('') });
