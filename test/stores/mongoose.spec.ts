@@ -151,3 +151,11 @@ it.each([
   const connection = { getClient() {}, startSession() {}, base: { version, transactionAsyncLocalStorage: {} } };
   expect(fromMongoose(connection as never).getImplicitSessionWarning?.() !== undefined).toBe(warns);
 });
+
+it('names the required versions if mongoose rejects the setting for implicit sessions as unknown', () => {
+  const get = (option: string) => {
+    throw new Error(`"${option}" is not a valid option to set`);
+  };
+  const connection = { getClient() {}, startSession() {}, base: { version: '8.3.0', get } };
+  expect(fromMongoose(connection as never).getImplicitSessionError?.()?.message).toContain('7.8, 8.5.1');
+});

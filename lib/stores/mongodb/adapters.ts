@@ -1,3 +1,4 @@
+import { tryInspect } from '../../core/delivery/failures/classify-failure.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { setImmediate } from '../../core/util/clock.js';
 import type { MongoDatabase, MongoSession } from './driver.js';
@@ -59,8 +60,9 @@ export function fromMongoose<Session>(connection: MongooseConnectionLike<Session
     // Since mongoose 5.10.
     ...(hasMethods(connection, ['transaction']) && { withSession: (work) => withMongooseSession(connection, work) }),
     getImplicitSessionError: () => {
-      // A stub has no `get()`.
-      if (mongoose?.get === undefined || mongoose.get(implicitSessions) !== undefined) return undefined;
+      // A stub has no `get()`, and that of a version without the setting throws.
+      if (mongoose?.get === undefined || tryInspect(() => mongoose.get?.(implicitSessions)) !== undefined)
+        return undefined;
       const conflict =
         'is not set, so the models of a handler with inbox or version would write outside of its transaction, and a retry ' +
         `would repeat those writes; call mongoose.set('${implicitSessions}', true) before the start (mongoose 7.8, 8.5.1 ` +
