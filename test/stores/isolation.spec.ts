@@ -96,9 +96,7 @@ it("runs a transaction at the level of TypeORM's DataSource", async () => {
   const store = new PostgresEventStore(fromTypeOrm(db), { schema: postgres.schema() });
   await store.prepare();
   const [row] = await store.transaction((tx) => tx.query('SHOW transaction_isolation'));
-  expect(row.transaction_isolation).toBe(
-    (await db.transaction((tx) => tx.query('SHOW transaction_isolation')))[0].transaction_isolation,
-  );
+  expect(row.transaction_isolation).toBe('serializable');
 });
 
 it('creates the tables once if several instances start together at SERIALIZABLE', async () => {

@@ -1,4 +1,5 @@
 // @module-tag slow
+import type { EventEmitter } from 'node:events';
 import { Controller, UseGuards, UseInterceptors } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { drizzle } from 'drizzle-orm/node-postgres';
@@ -28,6 +29,22 @@ async function createTable() {
   await postgres.pool.query(`CREATE TABLE ${table} (name text)`);
   const read = async () => (await postgres.pool.query(`TABLE ${table} ORDER BY 1`)).rows.map(({ name }) => name);
   return { table, read, insert: (name: string) => `INSERT INTO ${table} VALUES ('${name}')` };
+}
+
+/** Replaces Vitest's listeners for one test, and collects the errors that would end an app's process. */
+function collectCrashes(): unknown[] {
+  const emitter: EventEmitter = process;
+  for (const event of ['unhandledRejection', 'uncaughtException']) {
+    const listeners = emitter.listeners(event) as (() => void)[];
+    emitter.removeAllListeners(event);
+    cleanUpAfterTest(() => {
+      emitter.removeAllListeners(event);
+      for (const listener of listeners) emitter.on(event, listener);
+    });
+  }
+  const crashes: unknown[] = [];
+  process.on('uncaughtException', (error) => crashes.push(error));
+  return crashes;
 }
 
 const libraries = Object.entries({
@@ -64,6 +81,24 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
       expect(String(error)).not.toContain('secret');
       await expect(watch(() => outside(`DELETE FROM ${table}`))).rejects.toMatchObject({ command: 'DELETE', table });
       expect(await read()).toEqual([]);
+    });
+
+    it('do not end the process if nothing awaits them, although any other unhandled rejection does', async () => {
+      const { sql, watch, outside, insert, read } = await open();
+      const crashes = collectCrashes();
+      const handler = async (tx: unknown) => {
+        const settled = latch();
+        void outside(insert('audit')).finally(() => settled.open());
+        await settled.promise;
+        await sql.query(tx, insert('own'), []);
+      };
+      await expect(watch(handler)).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE' });
+      expect(await read()).toEqual([]);
+      expect(crashes).toEqual([]);
+      const bug = new Error('a bug of the app');
+      void Promise.reject(bug);
+      await eventually(() => crashes.length > 0);
+      expect(crashes).toEqual([bug]);
     });
 
     it('are refused in a nested transaction, unless that joins, and its connection returns to the pool', async () => {

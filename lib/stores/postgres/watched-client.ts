@@ -4,6 +4,7 @@ import { sendWatched } from './escaped-writes.js';
 import { beginPattern } from './find-write.js';
 import { getStatementText, respondWith } from './query-arguments.js';
 import { transactionContext } from './transaction-context.js';
+import { ignoreUnhandledRefusals } from './unhandled-refusals.js';
 import type { WriteWatch } from './write-watch.js';
 
 /**
@@ -76,6 +77,7 @@ export class WatchedClient {
       return sendWatched(args, send, watch);
     }
     if (refusal.command === 'BEGIN' && this.statements === 1 && this.isPgPool) this.discardIfForgotten();
+    ignoreUnhandledRefusals();
     return respondWith(args, () => Promise.reject(refusal));
   }
 
