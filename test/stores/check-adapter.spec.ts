@@ -100,7 +100,7 @@ describe('the check of an adapter', () => {
   });
 
   it('passes an adapter at a stricter isolation level', async () => {
-    const pool = createPool(postgres.url, { max: 2, options: '-c default_transaction_isolation=serializable' });
+    const pool = createPool(postgres.url, { max: 3, options: '-c default_transaction_isolation=serializable' });
     expect(await check(fromPg(pool))).toEqual({ maxTransactions: 2 });
   });
 

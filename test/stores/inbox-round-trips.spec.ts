@@ -61,7 +61,7 @@ describe('inbox with pg', () => {
   });
 
   it('fails as a store error if the connection is lost while the record waits for a lock', async () => {
-    const { handle, schema, readIds } = await createInbox({ config: { max: 2 } });
+    const { handle, schema, readIds } = await createInbox({ config: { max: 3 } });
     const [started, finish] = [latch(), latch()];
     const first = handle('a', () => {
       started.open();

@@ -10,7 +10,6 @@ import { moduleOf } from '../support/stan-app.js';
 import { eventually, latch } from '../support/wait.js';
 
 const postgres = usePostgres();
-const poolSize = 4;
 const patient = { timeoutMs: 30_000 };
 
 // The two calls differ only in their async context, and each deadlocks if it is treated like the other.
@@ -28,8 +27,20 @@ describe('store.transaction() while handlers hold all connections but the spare 
   });
 });
 
-/** Resolves when each handler holds a connection. They call `work` in `finishHandlers()`. */
-async function startHandlers(work: (store: PostgresEventStore<pg.PoolClient>, pool: pg.Pool) => Promise<unknown>) {
+it.each([2, 3, 4])(
+  'finishes a backlog on a pool of %i if handlers also read outside their transaction',
+  async (size) => {
+    const { finishHandlers } = await startHandlers((_, pool) => pool.query('SELECT 1'), size, 10);
+    await finishHandlers();
+  },
+);
+
+/** Resolves when handlers hold as many connections as they may. They call `work` in `finishHandlers()`. */
+async function startHandlers(
+  work: (store: PostgresEventStore<pg.PoolClient>, pool: pg.Pool) => Promise<unknown>,
+  poolSize = 4,
+  events = poolSize - 1,
+) {
   const pool = new pg.Pool({ connectionString: postgres.url, max: poolSize });
   cleanUpAfterTest(() => pool.end());
   const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
@@ -46,9 +57,9 @@ async function startHandlers(work: (store: PostgresEventStore<pg.PoolClient>, po
     server: { store },
   });
   cleanUpAfterTest(() => harness.close());
-  const orders = upTo(poolSize - 1);
+  const orders = upTo(events);
   for (const order of orders) await harness.emit('created', order);
-  await eventually(() => running === orders.length, patient);
+  await eventually(() => running >= Math.min(events, store.maxTransactions()), patient);
   const finishHandlers = async () => {
     resumed.open();
     await eventually(() => harness.facts('acked', 'created').length === orders.length, patient);

@@ -55,13 +55,10 @@ export function withoutQueueing<T>(begin: () => Promise<T>): Promise<T> {
 }
 
 function getLimit({ identity, size }: ConnectionPool): LimitFunction {
-  const limit = limits.get(identity) ?? pLimit(Math.max(1, Math.ceil(size) - (size >= minPoolSize ? 1 : 0)));
+  const limit = limits.get(identity) ?? pLimit(Math.max(1, Math.ceil(size) - 1));
   limits.set(identity, limit);
   return limit;
 }
-
-/** In a smaller pool, reserving a connection would let one slow handler block all others. */
-const minPoolSize = 4;
 
 const defaultPoolSize = 10;
 

@@ -150,7 +150,7 @@ contract('early events behind a slow predecessor', (t) => {
   for (const unknownKey of ['first', 'any'] as const) {
     for (const version of unknownKey === 'any' ? [7] : [0, 1]) {
       it(`hold no connection while version ${version} of a key runs, with unknownKey "${unknownKey}"`, async () => {
-        const pool = new pg.Pool({ connectionString: postgres.url, max: 2 });
+        const pool = new pg.Pool({ connectionString: postgres.url, max: 3 });
         cleanUpAfterTest(() => pool.end());
         const fixture = await createService(t, { sql: fromPg<pg.PoolClient>(pool) });
         if (version === 1) await advance(fixture, 0);
