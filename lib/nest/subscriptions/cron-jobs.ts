@@ -12,7 +12,7 @@ import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { listReportedSchedules } from '../../core/reports/handler-timing.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
-import { realTimeOf } from '../../core/util/clock.js';
+import { afterRealTime, realTimeOf } from '../../core/util/clock.js';
 import type { CheckedHandlers } from '../handlers/check-handlers.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import type { ServerContext } from './subscribed.js';
@@ -126,7 +126,7 @@ export class CronJobs {
     service: string,
   ): Pick<CronChannelSetup, 'service' | 'emptyAfterMs' | 'clock' | 'realTime'> & Pick<ServerContext, 'driver'> {
     const { driver, clock } = this.context;
-    const emptyAfterMs = clock.scheduleTime === undefined ? 1_000 : harnessReplyMs;
+    const emptyAfterMs = getReplyTimeoutMs(clock);
     return { service, driver, emptyAfterMs, clock: clock.scheduleTime ?? clock, realTime: realTimeOf(clock) };
   }
 
@@ -146,8 +146,10 @@ export class CronJobs {
   private async assertNoSharedSubjects(): Promise<void> {
     const { driver, options, clock } = this.context;
     const { connection, service: ownService } = options;
-    const waitMs = clock.scheduleTime === undefined ? undefined : harnessReplyMs;
-    const { instances } = await queryInstances(driver, getQueriedCluster(connection), undefined, waitMs);
+    // A test's fake timers must not hold up the start.
+    const wait = (): Promise<void> =>
+      new Promise((resolve) => void afterRealTime(clock, getReplyTimeoutMs(clock), resolve));
+    const { instances } = await queryInstances(driver, getQueriedCluster(connection), undefined, wait);
     // Another release of this service may have both another group and another schedule.
     const others = instances.filter(({ owner }) => owner === undefined || owner !== ownService);
     const reported = listReportedSchedules(others);
@@ -173,4 +175,5 @@ export class CronJobs {
 }
 
 /** The broker of a test harness runs in this process. */
-const harnessReplyMs = 50;
+const getReplyTimeoutMs = ({ scheduleTime }: ServerContext['clock']): number =>
+  scheduleTime === undefined ? 1_000 : 50;

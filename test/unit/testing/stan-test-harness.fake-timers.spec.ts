@@ -1,5 +1,5 @@
 import { Controller, Module } from '@nestjs/common';
-import { StanEventPattern, durableQueue } from 'nestjs-stan';
+import { StanCron, StanEventPattern, durableQueue } from 'nestjs-stan';
 import { StanTestHarness } from 'nestjs-stan/testing';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 
@@ -51,6 +51,27 @@ describe('a harness in a test with fake timers', () => {
     await vi.advanceTimersByTimeAsync(20_000);
     await harness.acked('order.placed');
     expect(runs).toBe(2);
+    await harness.close();
+  });
+
+  it('starts an app that has a schedule', async () => {
+    @Controller()
+    class Reports {
+      @StanCron('sales.report', '0 2 * * *')
+      report() {}
+    }
+    @Module({ controllers: [Reports] })
+    class ReportsModule {}
+
+    // The JetStream client needs the real queueMicrotask, as the testing guide says.
+    vi.useFakeTimers({ toFake: toFake.filter((name) => name !== 'queueMicrotask') });
+    const harness = await StanTestHarness.start({
+      module: ReportsModule,
+      broker: 'jetstream',
+      server: { subscription: durableQueue('orders') },
+    });
+    await harness.emit('sales.report', { dueAt: new Date().toISOString() });
+    await harness.acked('sales.report');
     await harness.close();
   });
 
