@@ -11,8 +11,8 @@ import { getServiceOfControl } from '../core/options/service.js';
 import { PublishLedger } from '../core/publishing/publish-ledger.js';
 import type { ChannelInfo } from '../core/reports/channel-info.js';
 import { inParallel } from '../core/util/in-parallel.js';
-import { decodeHeaders, unlessMissing } from '../drivers/jetstream/jetstream-api.js';
-import { timestampName } from '../drivers/jetstream/nats-headers.js';
+import { decodeHeaders, isForbidden, unlessMissing } from '../drivers/jetstream/jetstream-api.js';
+import { readStanTimestampNs } from '../drivers/jetstream/nats-headers.js';
 import { findCopiedStream } from './endpoints/copied-stream.js';
 import type { JetStreamEndpoint, StanEndpoint } from './endpoints/endpoints.js';
 import { createProbeClientId } from './endpoints/tool-names.js';
@@ -48,8 +48,9 @@ export class ControlChannels {
 
   /** Makes these durables wait if their service starts on STAN. */
   async addMoved(control: string, positions: readonly MovedPosition[], jetstream: JetStreamEndpoint): Promise<void> {
-    const last = await this.readLast(control);
-    if (last === undefined) return;
+    // The service does not read this channel, and a message would create it.
+    if ((await this.stan.monitoring.channelz(control)) === undefined) return;
+    const last = (await this.readLast(control)) ?? encodePauses([]);
     const moved = parseMovedDurables(last);
     const added = positions.map(toMovedDurable).filter((one) => !moved.some((other) => isSameDurable(one, other)));
     if (added.length === 0) return;
@@ -60,7 +61,7 @@ export class ControlChannels {
 
   /** Lets these durables run on STAN again, with the pauses that they have on JetStream. */
   async removeMoved(control: string, positions: readonly MovedPosition[], jetstream: JetStreamEndpoint): Promise<void> {
-    const last = (await this.readLast(control)) ?? encodePauses([]);
+    const last = (await this.readLast(control)) ?? (await recoverLast(jetstream, control));
     const moved = parseMovedDurables(last);
     const returned = positions.map(toMovedDurable);
     const left = moved.filter((one) => !returned.some((other) => isSameDurable(one, other)));
@@ -85,12 +86,11 @@ export class ControlChannels {
     return waiting;
   }
 
-  /** `undefined` if STAN lacks the channel, which reading would create. */
+  /** `undefined` if the channel is empty or missing. Reading would create a missing channel. */
   private async readLast(control: string): Promise<Buffer | undefined> {
     const channel = await this.stan.monitoring.channelz(control);
-    if (channel === undefined) return undefined;
-    const last = channel.msgs === 0 ? undefined : await this.driver.readLast(control, readTimeoutMs);
-    return last?.data ?? encodePauses([]);
+    if (channel === undefined || channel.msgs === 0) return undefined;
+    return (await this.driver.readLast(control, readTimeoutMs))?.data;
   }
 
   private async store(
@@ -109,6 +109,30 @@ export class ControlChannels {
   }
 }
 
+/**
+ * Stands in for the last message of a control channel that STAN has lost, as in the restart of a memory store. It omits
+ * the requests of `dead-letters add`, whose sequences may mean other events on STAN.
+ */
+export async function recoverLast(jetstream: JetStreamEndpoint, control: string): Promise<Buffer> {
+  const data = (await readLastOnJetStream(jetstream, control))?.data ?? encodePauses([]);
+  return encodePauses(parsePauses(data) ?? [], [], parseSubscriptionRecord(data), parseMovedDurables(data));
+}
+
+async function readLastOnJetStream(
+  jetstream: JetStreamEndpoint,
+  control: string,
+): Promise<{ readonly data: Buffer; readonly isCopy: boolean } | undefined> {
+  // A user with narrow permissions has none for the stream of a service without a control channel.
+  const stream = await findCopiedStream(jetstream, control).catch((error: unknown) => {
+    if (!isForbidden(error)) throw error;
+  });
+  if (stream === undefined) return undefined;
+  const last = await unlessMissing(jetstream.api.getEvent(stream.name, { last_by_subj: control }));
+  if (last === undefined) return undefined;
+  const isCopy = readStanTimestampNs(decodeHeaders(last)) !== undefined;
+  return { data: Buffer.from(last.message.data ?? '', 'base64'), isCopy };
+}
+
 /** All pauses on JetStream, and those on STAN of the subjects that are not read on JetStream. */
 async function mergePauses(
   lastOnStan: Buffer,
@@ -117,12 +141,10 @@ async function mergePauses(
   onJetStream: readonly MovedDurable[],
 ): Promise<readonly StanPause[]> {
   const onStan = parsePauses(lastOnStan) ?? [];
-  const stream = onJetStream.length === 0 ? undefined : await findCopiedStream(jetstream, control);
-  if (stream === undefined) return onStan;
-  const last = await unlessMissing(jetstream.api.getEvent(stream.name, { last_by_subj: control }));
+  const last = onJetStream.length === 0 ? undefined : await readLastOnJetStream(jetstream, control);
   // If the last message there is a copy, STAN has that message or a newer one.
-  if (last === undefined || decodeHeaders(last).includes(`\r\n${timestampName}:`)) return onStan;
-  const paused = parsePauses(Buffer.from(last.message.data ?? '', 'base64'));
+  if (last === undefined || last.isCopy) return onStan;
+  const paused = parsePauses(last.data);
   if (paused === undefined) return onStan;
   const isDecided = ({ subject, group }: StanPause): boolean =>
     onJetStream.some((one) => one.subject === subject) ||

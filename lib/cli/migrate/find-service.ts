@@ -1,10 +1,11 @@
 import { listClaims } from '../../admin/shared/list-claims.js';
 import { ServiceDirectory } from '../../admin/shared/service-directory.js';
-import { getServiceOfControl } from '../../core/options/service.js';
+import { parseSubscriptionRecord } from '../../core/instances/subscription-record.js';
+import { getControlSubject, getServiceOfControl, isServiceName } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
-import { ControlChannels } from '../../migrate/control-channels.js';
-import type { StanEndpoint } from '../../migrate/endpoints/endpoints.js';
+import { ControlChannels, recoverLast } from '../../migrate/control-channels.js';
+import type { JetStreamEndpoint, StanEndpoint } from '../../migrate/endpoints/endpoints.js';
 import type { DurableIdentity, ServiceSelection } from '../../migrate/positions/service.js';
 import { MonitoredChannels } from '../../stan-monitoring/index.js';
 
@@ -15,12 +16,23 @@ export interface FoundService {
   byControl<Durable extends DurableIdentity>(durables: readonly Durable[]): Map<string, Durable[]>;
 }
 
-/** Gives a name the meaning that it has in the other commands: a service with all its groups, or else one group. */
-export async function findService(stan: StanEndpoint, selection: ServiceSelection): Promise<FoundService> {
+/**
+ * Gives a name the meaning that it has in the other commands: a service with all its groups, or else one group.
+ * @param jetstream - asked for the service's record if STAN has lost it
+ */
+export async function findService(
+  stan: StanEndpoint,
+  selection: ServiceSelection,
+  jetstream?: JetStreamEndpoint,
+): Promise<FoundService> {
   const channels: ChannelInfo[] = [];
   for await (const channel of new MonitoredChannels(stan.monitoring).channels()) channels.push(channel);
   const controls = await ControlChannels.open(stan);
   const records = await controls.readRecords(channels);
+  const [named] = selection.name?.split('/') ?? [];
+  const control = isServiceName(named) ? getControlSubject(named) : undefined;
+  if (jetstream !== undefined && control !== undefined && !records.has(control))
+    records.set(control, parseSubscriptionRecord(await recoverLast(jetstream, control)) ?? []);
   const services = channels.flatMap(({ subject }) => getServiceOfControl(subject) ?? []);
   const directory = new ServiceDirectory(listClaims({ channels, records, instances: [] }), services);
   const target = selection.name === undefined ? undefined : directory.resolve(selection.name);
@@ -35,8 +47,8 @@ export async function findService(stan: StanEndpoint, selection: ServiceSelectio
     byControl: <Durable extends DurableIdentity>(durables: readonly Durable[]) => {
       const groups = new Map<string, Durable[]>();
       for (const durable of durables) {
-        const control = directory.getControl(getServiceName(durable), durable.channel);
-        groups.set(control, [...(groups.get(control) ?? []), durable]);
+        const subject = directory.getControl(getServiceName(durable), durable.channel);
+        groups.set(subject, [...(groups.get(subject) ?? []), durable]);
       }
       return groups;
     },

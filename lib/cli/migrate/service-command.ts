@@ -62,7 +62,7 @@ export async function runBack(name: string | undefined, flags: BackFlags, io: Cl
   const options = { acceptsLoss: flags.acceptLoss === true };
   const moved = await withProgress(io, (report) =>
     withInterruptibleEndpoints(flags, io, async (endpoints) => {
-      const service = await findService(endpoints.stan, selection);
+      const service = await findService(endpoints.stan, selection, endpoints.jetstream);
       const moved = await moveServiceBack(endpoints, service.selection, report, options);
       for (const [control, positions] of service.byControl(moved))
         await service.controls.removeMoved(control, positions, endpoints.jetstream);

@@ -2,6 +2,7 @@ import { ServerStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
 import { emitAll, listenerFor, upTo } from '../../support/contract.js';
+import type { RealServer } from '../../support/real-server.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { startStanClient } from '../../support/stan-app.js';
@@ -59,7 +60,7 @@ it('the durables of a moved service wait on STAN, through a pause and a resume, 
   const { stan, run, start, client, booked, mailed } = await createMovedOrders();
   const { server } = await start(stan);
   await run('pause refunded --service orders');
-  await server.resume('refunded');
+  await server.resume({ subject: 'refunded' });
   await client.emitAsync('paid', 10);
   await quietFor(1_000);
   expect([booked, mailed]).toEqual([upTo(10), upTo(10)]);
@@ -85,6 +86,29 @@ it('if JetStream is gone, migrate back --without-jetstream resumes where the mov
   await start(stan);
   expect(await run('migrate back orders --without-jetstream')).toMatch(/^paid mail: resumes after event 0$/m);
   await eventually(() => expect(booked).toEqual([...upTo(10), ...upTo(10)]), patient);
+});
+
+it('after STAN has restarted empty, migrate back returns both groups and a pause from before the move', async () => {
+  const { stan, nats, run, start, client, booked, mailed, migration } = await createOrders();
+  await (await start(stan)).close();
+  await run('pause refunded --service orders');
+  await migration.startCopying();
+  await run('migrate status --wait');
+  await run('migrate service orders');
+  await client.close();
+  await (migration.stan as RealServer).restart({ state: 'lost' });
+  const moved = await start(nats);
+  const publisher = await startStanClient(stan);
+  await emitAll(publisher, 'paid', upTo(10));
+  await eventually(() => booked.length === 10 && mailed.length === 10, patient);
+  await moved.close();
+
+  await run('migrate back orders');
+  const { server } = await start(stan);
+  await publisher.emitAsync('paid', 10);
+  await eventually(() => booked.includes(10) && mailed.includes(10), patient);
+  const paused = server.subscriptions().flatMap(({ subject, state }) => (state === 'paused' ? subject : []));
+  expect({ booked, mailed, paused }).toEqual({ booked: upTo(11), mailed: upTo(11), paused: ['refunded'] });
 });
 
 /** The service has moved, has handled ten events on JetStream, and is stopped. */
