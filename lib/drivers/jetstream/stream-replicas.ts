@@ -81,10 +81,10 @@ export class StreamReplicas {
   }
 }
 
-const clusterDefault = 3;
+export const clusterDefault = 3;
 
 /** Source: nats-server 2.15.2 server/errors.json (JSStreamReplicasNotSupportedErr). */
-const notClustered = 10_074;
+export const notClustered = 10_074;
 
 /** The errors that fewer replicas may avoid: too few servers, too little storage, or the account's limits. */
 const placementErrors: ReadonlySet<number> = new Set([
@@ -98,6 +98,6 @@ const placementErrors: ReadonlySet<number> = new Set([
   10_122,
 ]);
 
-function isPlacementError(error: unknown): error is JetStreamApiError {
+export function isPlacementError(error: unknown): error is JetStreamApiError {
   return error instanceof JetStreamApiError && placementErrors.has(error.errorCode);
 }

@@ -1,6 +1,7 @@
 import { formatShellOption } from '../../core/errors/shell-command.js';
 import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
 import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { clusterDefault, isPlacementError, notClustered } from '../../drivers/jetstream/stream-replicas.js';
 import type { ChannelLimits, Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import {
@@ -24,7 +25,7 @@ export interface NewCopy {
   readonly channel: Channelz;
   readonly sourceId: string;
   readonly limits: ChannelLimits;
-  readonly replicas: number;
+  readonly replicas: number | undefined;
   /** The stream's `max_bytes`, for accounts that require it. */
   readonly maxBytes?: number | undefined;
   /** True for a channel that appears after `migrate open`: its events are forwarded from the start. */
@@ -124,7 +125,7 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
     // A full stream rejects new events, unless it would only discard events that STAN drops too.
     discard: maxBytes === undefined || estimateMaxBytes(channel.msgs, limits) <= maxBytes ? 'old' : 'new',
     ...(maxBytes !== undefined && { max_bytes: maxBytes }),
-    num_replicas: replicas,
+    num_replicas: replicas ?? clusterDefault,
     // An empty channel continues after its last sequence.
     first_seq: isOpen ? 1 : channel.msgs === 0 ? channel.last_seq + 1 : channel.first_seq,
     max_age: maxAge,
@@ -145,6 +146,11 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
         'the account requires max_bytes for each stream: start "migrate copy" again with --max-bytes',
         { cause: error },
       );
+    if (replicas === undefined && isPlacementError(error)) {
+      if (error.errorCode === notClustered) return create(endpoints, { ...wanted, replicas: 1 });
+      const advice = `provide room for ${clusterDefault} replicas, or start "migrate copy" again with --replicas 1`;
+      throw new MigrationError('server-unfit', `${error.message}: ${advice}`, { cause: error });
+    }
     const made = isAlreadyExists(error) ? await findCopiedStream(jetstream, channel.name) : undefined;
     if (made === undefined) throw error;
     return made;

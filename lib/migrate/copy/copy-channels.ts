@@ -20,8 +20,8 @@ import { isOwnChannel } from './is-own-channel.js';
 export interface CopyOptions {
   /** Ends once every channel has caught up, instead of following them. */
   readonly once: boolean;
-  /** Replicas of new streams. */
-  readonly replicas: number;
+  /** Replicas of new streams; by default three, or one if JetStream is not clustered. */
+  readonly replicas?: number | undefined;
   /** `max_bytes` of each new stream; unlimited if `undefined`. */
   readonly maxBytes?: number | undefined;
   /** Stops the copy. Events that were written are kept. */

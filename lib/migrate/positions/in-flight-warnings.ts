@@ -11,7 +11,7 @@ import { getUsage } from '../preflight/account.js';
 interface PlannedServices {
   readonly services: readonly Service[];
   readonly channels: readonly ChannelState[];
-  readonly replicas: number;
+  readonly replicas: number | undefined;
 }
 
 /**
@@ -20,7 +20,7 @@ interface PlannedServices {
  */
 export async function inFlightWarnings(
   jetstream: JetStreamEndpoint,
-  { services, channels, replicas }: PlannedServices,
+  { services, channels, replicas = 1 }: PlannedServices,
 ): Promise<string[]> {
   const wanted = services.flatMap(({ name, clientId, positions }) => {
     const left = positions.filter(({ location, queueGroup }) => location !== 'moved' && queueGroup === undefined);

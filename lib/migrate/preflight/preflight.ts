@@ -1,6 +1,7 @@
 import { inParallel } from '../../core/util/in-parallel.js';
 import { isOlder, mayMisdirectTraces } from '../../drivers/jetstream/connection/server-version.js';
 import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
+import { clusterDefault } from '../../drivers/jetstream/stream-replicas.js';
 import type { ChannelState } from '../endpoints/channel-state.js';
 import { hasCopyLimits } from '../endpoints/copied-stream.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
@@ -60,18 +61,21 @@ export interface NewStreams {
   readonly maxBytes?: number | undefined;
 }
 
-/** Fills in missing settings from the streams that an earlier run created. */
+/**
+ * Fills in missing settings from the streams that an earlier run created. `replicas` may stay unset for a remote domain,
+ * since only the creation of a stream shows whether that is clustered.
+ */
 export function completeNewStreams(
   { connection, isRemote }: JetStreamEndpoint,
   channels: readonly ChannelState[],
   { replicas, maxBytes }: NewStreams,
-): NewStreams & { readonly replicas: number } {
+): NewStreams {
   const copies = channels.flatMap(({ stream }) => (stream === undefined ? [] : [stream]));
   // In later stages the stream may have been created by a publisher.
   const known = copies.find(({ stage }) => stage === 'copying')?.config['num_replicas'] as number | undefined;
-  const usual = isRemote || connection.info?.cluster === undefined ? 1 : 3;
+  const local = connection.info?.cluster === undefined ? 1 : clusterDefault;
   const limited = copies.find(hasCopyLimits)?.config['max_bytes'] as number | undefined;
-  return { replicas: replicas ?? known ?? usual, maxBytes: maxBytes ?? limited };
+  return { replicas: replicas ?? known ?? (isRemote ? undefined : local), maxBytes: maxBytes ?? limited };
 }
 
 /** @throws MigrationError if the step could not complete; nothing has been changed */
