@@ -111,7 +111,7 @@ export class JetStreamOptions {
   /**
    * What to do if an existing stream differs from `stream` or `declare`. `keep`: log a warning with the differences and
    * how to apply them. `update`: raise limits and add subjects. Lowering a limit deletes events immediately, so that
-   * only logs the warning.
+   * only logs the warning. With either value, a limited dead-letter stream gets `discard: new`.
    * Limits: not `update` with `streams: 'require'`.
    * @defaultValue 'keep'
    */
