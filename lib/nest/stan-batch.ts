@@ -3,6 +3,7 @@ import { isObservable, lastValueFrom } from 'rxjs';
 import type { Observable } from 'rxjs';
 
 import type { BatchFailure, InboxRecord } from '../core/batches/batch-inbox.js';
+import { AddPromise } from '../core/batches/batch-run.js';
 import type { BatchRun } from '../core/batches/batch-run.js';
 import { BatchWrites } from '../core/batches/batch-writes.js';
 import { findRollback, InstanceSnapshot, watchItem } from '../core/batches/rolled-back-instances.js';
@@ -52,7 +53,7 @@ export class StanBatch<Item, Tx = unknown> {
   /**
    * Resolves once the write that contains the item has finished and, with `inbox`, is committed. A failed write is split
    * in halves and repeated, so this rejects with the error of a write of this item alone, or if the event store is down.
-   * With `ackMode: 'afterHandler'`, a run also waits for the calls that are pending when its handler returns.
+   * With `ackMode: 'afterHandler'`, a run also waits for the calls that its handler has not awaited, and fails with them.
    * @param context - the handler's `@Ctx()`
    * @throws InvalidOptionError (STAN_INVALID_OPTION): rejects with it if the handler has `inbox` or `version` itself, if
    * `inbox` is set and the server has no `store`, if one run of the handler adds the same inbox id twice, or if the item is
@@ -61,24 +62,27 @@ export class StanBatch<Item, Tx = unknown> {
    * ORM entity. The handler then runs again, which counts as no failure
    */
   add(item: Item, context: StanContext): Promise<void> {
-    const added = new Promise<void>((resolve, reject) => {
-      // Without an inbox, a unit test may pass a stub for the context.
-      const run = isStanContext(context) ? context.getBatchRun() : undefined;
+    // Without an inbox, a unit test may pass a stub for the context.
+    const run = isStanContext(context) ? context.getBatchRun() : undefined;
+    let resolve!: () => void;
+    let reject!: (error: unknown) => void;
+    const added = new AddPromise((...callbacks) => ([resolve, reject] = callbacks));
+    const fail = (error: unknown): void => {
+      // The handler may end without awaiting this.
+      if (run?.addFailed(added, error) === true || error instanceof BatchRerunError) ignoreRejection(added);
+      reject(error);
+    };
+    try {
       if (run?.staleItems.has(item) === true) throw run.requestRerun(this.writes, 1) ?? run.staleItems.get(item);
       const record = this.createRecord(item, run, context);
       const maxSize = run?.getMaxSize(this.writes) ?? Infinity;
-      const fail = (error: unknown): void => {
-        // The handler may have ended without awaiting this.
-        if (error instanceof BatchRerunError || run?.awaitsAdds === true) ignoreRejection(added);
-        // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- what the write threw, unchanged
-        reject(error);
-      };
-      const entry = { item, run, record, maxSize, resolve, reject: fail };
       if (run !== undefined) run.delivery.waitsFor = 'the write of its batch';
       run?.addStarted();
-      (maxSize === Infinity ? this.queue : this.retries).push(entry);
+      (maxSize === Infinity ? this.queue : this.retries).push({ item, run, record, maxSize, resolve, reject: fail });
       this.schedule();
-    });
+    } catch (error) {
+      fail(error);
+    }
     return added;
   }
 
@@ -169,7 +173,7 @@ export class StanBatch<Item, Tx = unknown> {
     if (failure === undefined) entry.saved?.keepResults();
     if (failure === undefined) resolve();
     else reject(failure.error);
-    run?.addEnded(failure);
+    run?.addEnded();
   }
 
   private async tryWrite(

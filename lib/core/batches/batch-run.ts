@@ -27,7 +27,10 @@ export class BatchRun {
   private repeats: number;
   private needsRerun = false;
   private hasFailed = false;
+  private hasReturned = false;
   private pendingAdds = 0;
+  /** The calls that have failed before the handler returned. */
+  private readonly failedAdds: { readonly added: AddPromise; readonly error: unknown }[] = [];
   /** Set while the handler has returned, and its run waits for `pendingAdds`. */
   private wait: AddWait | undefined;
 
@@ -42,33 +45,36 @@ export class BatchRun {
     this.repeats = previous?.repeats ?? 0;
   }
 
-  /** Whether the run itself reports the failure of an `add()`, since the handler has not awaited it. */
-  get awaitsAdds(): boolean {
-    return this.wait !== undefined;
-  }
-
   addStarted(): void {
     this.pendingAdds += 1;
   }
 
-  addEnded(failure: { readonly error: unknown } | undefined): void {
+  /** Returns whether the run reports the error, in case the handler does not await `added`. */
+  addFailed(added: AddPromise, error: unknown): boolean {
+    if (this.wait !== undefined) this.wait.failure ??= { error };
+    else if (this.acksOnReturn && !this.hasReturned && this.delivery.isHandlerRunning === true)
+      this.failedAdds.push({ added, error });
+    else return false;
+    return true;
+  }
+
+  addEnded(): void {
     this.pendingAdds -= 1;
-    const { wait } = this;
-    if (wait === undefined) return;
-    wait.failure ??= failure;
-    if (this.pendingAdds > 0) return;
-    this.wait = undefined;
-    if (wait.failure === undefined) wait.resolve();
-    else wait.reject(wait.failure.error);
+    this.checkWait();
   }
 
   /**
-   * Waits for the `add()` calls that are pending when the handler returns, and rejects with the first error. Returns undefined
-   * if there are none, or if the return does not ack the event.
+   * Waits for the `add()` calls that are pending when the handler returns. Rejects with the first error of those calls, or of
+   * an earlier one that the handler has ignored. Returns undefined if there is nothing to wait for or to report.
    */
   whenAdded(): Promise<void> | undefined {
-    if (this.pendingAdds === 0 || this.scope.options.ackMode !== 'afterHandler') return undefined;
-    return new Promise((resolve, reject) => (this.wait = { resolve, reject, failure: undefined }));
+    this.hasReturned = true;
+    const failure = this.failedAdds.find(({ added }) => !added.isObserved);
+    if (!this.acksOnReturn || (this.pendingAdds === 0 && failure === undefined)) return undefined;
+    return new Promise((resolve, reject) => {
+      this.wait = { resolve, reject, failure };
+      this.checkWait();
+    });
   }
 
   /** Returns the rerun if one is needed. Its outcome replaces that of this run. */
@@ -112,6 +118,36 @@ export class BatchRun {
   createRerunError(): BatchRerunError {
     const { subject, sequence } = this.delivery.message;
     return new BatchRerunError(subject, sequence);
+  }
+
+  private get acksOnReturn(): boolean {
+    return this.scope.options.ackMode === 'afterHandler';
+  }
+
+  private checkWait(): void {
+    const { wait } = this;
+    if (wait === undefined || this.pendingAdds > 0) return;
+    this.wait = undefined;
+    if (wait.failure === undefined) wait.resolve();
+    else wait.reject(wait.failure.error);
+  }
+}
+
+/** The result of `add()`. Unlike for a plain promise, `await` calls the `then()` of a subclass. */
+export class AddPromise<T = void> extends Promise<T> {
+  /** Whether the handler has awaited it, or has attached a callback. */
+  isObserved = false;
+
+  static override get [Symbol.species](): PromiseConstructor {
+    return Promise;
+  }
+
+  override then<Fulfilled = T, Rejected = never>(
+    onFulfilled?: ((value: T) => Fulfilled | PromiseLike<Fulfilled>) | null,
+    onRejected?: ((error: unknown) => Rejected | PromiseLike<Rejected>) | null,
+  ): Promise<Fulfilled | Rejected> {
+    this.isObserved = true;
+    return super.then(onFulfilled, onRejected);
   }
 }
 

@@ -7,7 +7,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { listenerFor } from '../../../support/contract.js';
 import { startFakeApp } from '../../../support/fake-app.js';
 import { settled } from '../../../support/fake-clock.js';
-import { eventually, latch } from '../../../support/wait.js';
+import { eventually, latch, nextTurn } from '../../../support/wait.js';
 
 const envelope = { intercept: (_context, next) => next.handle().pipe(map((data) => ({ data }))) };
 const failure = new Error('the disk is full');
@@ -85,6 +85,27 @@ describe.each([
     expect(outcomes).toEqual([]);
     mayWrite.open();
     await expectOutcome(outcome);
+  });
+
+  it.each([
+    ['fails if it has ignored', () => undefined, failure],
+    ['succeeds if it later catches', (added) => added.catch(() => undefined), 'handled'],
+    ['succeeds if it later awaits and catches', async (added) => void (await Promise.allSettled([added])), 'handled'],
+  ])('%s an add() that failed before it returned', async (_name, use, outcome) => {
+    const hasWritten = latch();
+    const batch = new StanBatch(() => (hasWritten.open(), Promise.reject(failure)));
+    const { expectOutcome } = await run(async (data, context) => {
+      const added = batch.add(data, context);
+      await hasWritten.promise.then(nextTurn);
+      await use(added);
+    });
+    await expectOutcome(outcome);
+  });
+
+  it('fails if it has ignored an add() that was rejected at once', async () => {
+    const batch = new StanBatch(() => undefined, { inbox: { id: 'header' } });
+    const { expectOutcome } = await run((data, context) => void batch.add(data, context));
+    await expectOutcome(expect.objectContaining({ code: 'STAN_INVALID_OPTION' }));
   });
 
   it('succeeds if it has caught the error of an add()', async () => {
