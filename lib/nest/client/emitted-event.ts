@@ -4,6 +4,7 @@ import type { Observable, Observer, Subscription } from 'rxjs';
 
 import type { PublishReceipt } from '../../core/options/publish.js';
 import type { EmitOutcome } from '../../core/publishing/publisher.js';
+import { queueMicrotask } from '../../core/util/clock.js';
 
 type PartialObserver = Partial<Observer<PublishReceipt>>;
 
@@ -15,6 +16,7 @@ type PartialObserver = Partial<Observer<PublishReceipt>>;
  */
 export class EmittedEvent extends AsyncSubject<PublishReceipt> {
   private isReported = false;
+  private isAwaited = false;
 
   constructor(private readonly reportUnhandled: (error: Error) => void) {
     super();
@@ -22,7 +24,11 @@ export class EmittedEvent extends AsyncSubject<PublishReceipt> {
 
   settle(error: Error | undefined, receipt: PublishReceipt | undefined): void {
     if (error !== undefined) {
-      if (!this.observed) this.report(error);
+      // `await` calls `then()` in a microtask, which comes after the one that settles a refused event.
+      if (!this.observed)
+        queueMicrotask(() => {
+          if (!this.isAwaited) this.report(error);
+        });
       this.error(error);
       return;
     }
@@ -39,6 +45,7 @@ export class EmittedEvent extends AsyncSubject<PublishReceipt> {
     onFulfilled?: ((stored: Observable<PublishReceipt>) => Fulfilled | PromiseLike<Fulfilled>) | null,
     onRejected?: ((error: unknown) => Rejected | PromiseLike<Rejected>) | null,
   ): Promise<Fulfilled | Rejected> {
+    this.isAwaited = true;
     return lastValueFrom(this)
       .then((receipt) => of(receipt))
       .then(onFulfilled, onRejected);

@@ -11,18 +11,20 @@ function make() {
 }
 
 describe('an emitted event', () => {
-  it('reports a failure when its only subscriber has already unsubscribed', () => {
+  it('reports a failure when its only subscriber has already unsubscribed', async () => {
     const { event, unhandled } = make();
     event.subscribe({ error: () => undefined }).unsubscribe();
     event.settle(new Error('lost'), undefined);
+    await nextTurn();
     expect(unhandled.map(({ message }) => message)).toEqual(['lost']);
   });
 
-  it('reports nothing when at least one subscriber has an error callback', () => {
+  it('reports nothing when at least one subscriber has an error callback', async () => {
     const { event, unhandled } = make();
     const received: unknown[] = [];
     event.subscribe({ error: (error: unknown) => received.push(error) });
     event.settle(new Error('lost'), undefined);
+    await nextTurn();
     expect([received.length, unhandled.length]).toEqual([1, 0]);
   });
 
@@ -51,6 +53,15 @@ describe('an emitted event', () => {
     await nextTurn();
     event.settle(new Error('lost'), undefined);
     await expect(awaited).rejects.toThrow('lost');
+    expect(unhandled).toEqual([]);
+  });
+
+  it('does not report an error that an await catches, even if the event is refused at once', async () => {
+    const { event, unhandled } = make();
+    queueMicrotask(() => event.settle(new Error('refused'), undefined));
+    const publish = async () => event;
+    await expect(publish()).rejects.toThrow('refused');
+    await nextTurn();
     expect(unhandled).toEqual([]);
   });
 
