@@ -100,7 +100,7 @@ export function checkFailingParked({ parked = [], instances = [] }: Snapshot, ha
       finding: `parked version ${version} of ${stream} ${key} has failed ${formatCount(attempts, 'time')} (${lastError})${others}`,
       remedy:
         'fix the handler; if the event itself is bad, delete it by skipping it in the dashboard or with ' +
-        `StanAdmin: parked.skip(${JSON.stringify({ service: consumer, stream, key, upTo: version })})`,
+        `StanAdmin: parked.skip(${JSON.stringify({ service: consumer, stream, key, upTo: version, ifParked: 'delete' })})`,
       advice: 'fix the handler and retry the event; skip it only if the event itself is bad',
     }),
   );
