@@ -46,7 +46,10 @@ function silentSubscriptions(t: Contract, proxy: TcpProxy) {
   server.status.subscribe((status) => status === 'connected' && proxy.swallow('toClient'));
   server.on('sessionRestored', () => proxy.swallow('toClient'));
   server.on('sessionLost', () => proxy.restore());
-  return { server, moduleClass: moduleOf({ controllers: [listenerFor(fresh('orders'), {}, () => undefined)] }) };
+  return {
+    server,
+    moduleClass: moduleOf({ controllers: [listenerFor(fresh('orders'), { durableName: false }, () => undefined)] }),
+  };
 }
 
 contract(

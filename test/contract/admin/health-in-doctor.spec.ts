@@ -47,11 +47,11 @@ contract(
       const openOutbox = brokenStore.openOutbox.bind(brokenStore);
       brokenStore.openOutbox = (...args) => Object.assign(openOutbox(...args), { round: fail, stats: fail });
       const unknown = await start('unknown', {}, succeed);
-      unknown.server.serverLifecycle.registration.setNotStarted({
+      unknown.server.serverLifecycle.registration.setNotStarted(() => ({
         kind: 'setup',
         cause: 'a problem that no rule knows',
         remedy: 'do this about it',
-      });
+      }));
       const paused = await start('paused', {}, succeed);
       await paused.server.pause({ subject: paused.subject });
       const outbox = await start('outbox', {}, succeed, { store: brokenStore, outbox: true });
@@ -128,11 +128,11 @@ contract(
     it('reports the other problems of a paused subject', async () => {
       const { service, subject, server } = await start('paused', {}, () => undefined);
       await server.pause({ subject });
-      server.serverLifecycle.registration.setNotStarted({
+      server.serverLifecycle.registration.setNotStarted(() => ({
         kind: 'stream',
         subject,
         cause: `"${subject}" fails: one; two`,
-      });
+      }));
       expect((await readFindings()).filter((finding) => finding.service === service)).toMatchObject([
         { rule: 'unhealthy', finding: `"${subject}" fails: one; two`, remedy: expect.stringContaining('read the log') },
       ]);

@@ -103,9 +103,10 @@ describe.skipIf(!hasServers)('docs/reference/switching.md (needs npm run server:
     expect(await runNewService(join(folder, 'jetstream.after.ts'))).toEqual({ saved: [21], warnings: [] });
   });
 
-  it('on JetStream, names the old consumer and the position if startAt is missing', async () => {
+  it('on JetStream, fails the start with the old consumer and its position if startAt is missing', async () => {
     await runOldJetStreamService();
-    const { warnings } = await runNewService(join(folderWithoutStartAt, 'jetstream.after.ts'));
-    expect(warnings[0]).toMatch(/"search-ticket_updated" of the stream "tickets".*startAt: \{ sequence: 21 \}/);
+    await expect(runNewService(join(folderWithoutStartAt, 'jetstream.after.ts'))).rejects.toThrow(
+      /"search-ticket_updated" of the stream "tickets".*startAt: \{ sequence: 21 \}/,
+    );
   });
 });

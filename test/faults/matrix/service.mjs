@@ -4,7 +4,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Ctx, Payload } from '@nestjs/microservices';
-import { ClientStan, StanBatch, StanEventPattern, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
+import {
+  ClientStan,
+  ServerStan,
+  StanBatch,
+  StanEventPattern,
+  StanHealthIndicator,
+  StanModule,
+  StanOutbox,
+  startService,
+} from 'nestjs-stan';
 
 const { role, name, database, options } = JSON.parse(process.argv[2]);
 const poolSize = 10;
@@ -96,10 +105,13 @@ async function start() {
   }
 }
 
-/** What a readiness probe gets. Before the service listens, an operator has only the log. */
+/** What a readiness probe gets, with the causes of its problems. Before the service listens, an operator has only the log. */
 async function probe() {
   if (app?.getHttpServer().listening !== true) return { status: 'down', start: startError ?? lastWarning };
-  return (await app.get(StanHealthIndicator).check()).stan;
+  const { stan } = await app.get(StanHealthIndicator).check();
+  if (stan.problems === undefined) return stan;
+  const sources = [ClientStan, role === 'relay' ? StanOutbox : ServerStan];
+  return { ...stan, causes: sources.flatMap((source) => app.get(source).problems()) };
 }
 
 process.on('message', async (message) => {
