@@ -24,7 +24,10 @@ contract(
   'a rolling deploy from the last release and back',
   (t) => {
     const title = 'applies every effect once, and the commands of both releases read both services';
-    if (isShallowClone()) return void it.skip(`${title} (skipped: a shallow clone lacks the last release)`);
+    if (isShallowClone()) {
+      it.skip(`${title} (skipped: a shallow clone lacks the last release)`);
+      return;
+    }
 
     it(title, { timeout: 900_000 }, async ({ annotate }) => {
       const shop = await Shop.open(t);
@@ -124,7 +127,7 @@ class Shop {
       const next = this.versions.get(key) ?? 0;
       this.versions.set(key, next + 2);
       const tickets = [next + 1, next].map((version) => ({ id: `${key}/${version}`, key, version }));
-      const events = [
+      const events: [subject: string, data: { id: string }, options: object][] = [
         ...(number % 5 === 0 ? ['payment', 'payment'] : ['payment']).map((subject) => [subject, { id }, { id }]),
         ['mail', { id }, { id }],
         ...tickets.map((ticket) => ['ticket', ticket, {}]),
@@ -200,10 +203,11 @@ class Shop {
     const { url: NATS_URL, clusterId: NATS_CLUSTER_ID, monitoringUrl: NATS_MONITORING_URL, cliEnv } = this.t.broker;
     const env = { ...process.env, NATS_URL, NATS_CLUSTER_ID, NATS_MONITORING_URL, ...cliEnv };
     const program = join(this.checkouts[release], 'bin', 'nestjs-stan.js');
-    const { stdout } = await promisify(execFile)(process.execPath, [program, ...argv], { env, timeout: 120_000 }).catch(
-      (cause) => Promise.reject(new Error(`${release}: ${cause.message}${cause.stdout}`, { cause })),
-    );
-    return stdout;
+    try {
+      return (await promisify(execFile)(process.execPath, [program, ...argv], { env, timeout: 120_000 })).stdout;
+    } catch (cause) {
+      throw new Error(`${release}: ${cause.message}${cause.stdout}`, { cause });
+    }
   }
 }
 

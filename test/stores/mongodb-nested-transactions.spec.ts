@@ -25,8 +25,15 @@ describeWithMongo('store.transaction() in a handler on MongoDB', () => {
   it('fails the run before it writes, even if the handler catches the error', async () => {
     const { payments, book, handle } = await open();
     const refusal = { code: 'STAN_OUTSIDE_WRITE', handler: 'Payments.paid' };
-    await expect(handle(async () => void (await book()))).rejects.toMatchObject(refusal);
-    await expect(handle(async () => void (await book().catch(() => undefined)))).rejects.toMatchObject(refusal);
+    await expect(handle(() => book().then(() => undefined))).rejects.toMatchObject(refusal);
+    await expect(
+      handle(() =>
+        book().then(
+          () => undefined,
+          () => undefined,
+        ),
+      ),
+    ).rejects.toMatchObject(refusal);
     expect(await payments.countDocuments()).toBe(0);
   });
 

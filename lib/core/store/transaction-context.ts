@@ -18,7 +18,8 @@ interface StoreScope {
  * Statements that use the handler's transaction stay in it.
  * @example
  * ```ts
- * await allowOutsideWrites(() => this.auditRepository.insert({ action: 'payment attempted' }));
+ * declare const pool: import('pg').Pool;
+ * await allowOutsideWrites(() => pool.query("INSERT INTO audit (action) VALUES ('payment attempted')"));
  * ```
  * @publicApi
  */

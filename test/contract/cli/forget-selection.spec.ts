@@ -132,7 +132,8 @@ contract(
       async function startTwo(options: object, table: string, isShared: boolean, movedSubject?: string) {
         const [group, first, schema] = [fresh('audit'), fresh('orders'), postgres.schema()];
         const count = async (where = schema) =>
-          (await postgres.pool.query(`SELECT FROM ${where}.${table} WHERE consumer = '${group}'`)).rows.length;
+          (await postgres.pool.query(`SELECT FROM ${where}.${table} WHERE consumer !~ '#runs$|^_retention$'`)).rows
+            .length;
         const run = async (service: string, where: string) => {
           const store = new PostgresEventStore(fromPg(postgres.pool), { schema: where });
           const subject = movedSubject ?? fresh('paid');

@@ -90,7 +90,13 @@ describe.each([
   it.each([
     ['fails if it has ignored', () => undefined, failure],
     ['succeeds if it later catches', (added) => added.catch(() => undefined), 'handled'],
-    ['succeeds if it later awaits and catches', async (added) => void (await Promise.allSettled([added])), 'handled'],
+    [
+      'succeeds if it later awaits and catches',
+      async (added) => {
+        await Promise.allSettled([added]);
+      },
+      'handled',
+    ],
   ])('%s an add() that failed before it returned', async (_name, use, outcome) => {
     const hasWritten = latch();
     const batch = new StanBatch(() => (hasWritten.open(), Promise.reject(failure)));
