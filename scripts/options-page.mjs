@@ -118,8 +118,7 @@ const introductions = {
     'A failed run is repeated within its delivery, after a delay. If that delay would take more than three quarters of the remaining ack wait, the event waits for its redelivery instead.',
   StanBroker: 'The API documentation of `StanBrokerOptions` describes these options, shown here with their defaults:',
   'Event stores': '`schema` and `migrate` are for Postgres, `prefix` and `lockWaitMs` for MongoDB.',
-  StanAdmin:
-    'It also takes `servers`, `driver`, `clusterId`, `clientId` and `connection`. On STAN, a `clientId` disables the lock on dead letters.',
+  StanAdmin: 'It also takes `servers`, `driver`, `clusterId`, `clientId` and `connection`.',
 };
 
 const config = ts.readConfigFile(join(root, 'tsconfig.json'), (path) => readFileSync(path, 'utf8')).config;
