@@ -62,9 +62,8 @@ class Scenario {
     const restart = restartAtMs === undefined ? undefined : elapse(restartAtMs).then(() => this.restart());
     let failedHealthChecks = await this.watchHealth(maxWorkMs, () => this.succeeded.size === count);
     await Promise.all([deploy, restart]);
-    // The last acks are not idle traffic. Nor are the checks that follow the last delivery, which comes long before the last
-    // run if a release acks on arrival.
-    await elapse(this.cell.options.ackMode === 'onDelivery' ? 65_000 : healthIntervalMs);
+    // The last acks are not idle traffic. Nor are the checks that follow the last delivery for up to a minute.
+    await elapse(65_000);
     this.bytes = 0;
     failedHealthChecks += await this.watchHealth(idleMs, () => false);
     const idleBytes = this.bytes;
