@@ -5,7 +5,7 @@ import { deleteRecords, dropDeadLetterRequests, removeDurables } from './delete.
 import {
   assertNotPaused,
   assertOffline,
-  assertOneMeaning,
+  assertUnambiguous,
   assertRecordsUnused,
   assertShown,
   assertValidRequest,
@@ -19,7 +19,7 @@ import type { Selection, Wanted } from './select.js';
 export async function forget(context: AdminContext, request: ForgetRequest): Promise<ForgetResult> {
   assertValidRequest(context, request);
   const wanted = await resolveRequest(context, request);
-  assertOneMeaning(wanted);
+  assertUnambiguous(wanted);
   let plan = await planRemoval(context, wanted);
   if (request.confirm !== undefined) {
     const shown = plan;

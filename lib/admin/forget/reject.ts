@@ -34,7 +34,7 @@ export function assertValidRequest({ stores }: AdminContext, request: ForgetRequ
 }
 
 /** A service's own name is also that of its main group, and neither meaning is safe to guess: both delete positions. */
-export function assertOneMeaning({ service, durable, target }: Wanted): void {
+export function assertUnambiguous({ service, durable, target }: Wanted): void {
   if (target.service !== service || durable !== undefined) return;
   const others = target.others.filter(
     (other) => other.isAbsent !== true && other.isBroadcast !== true && replayedSubject(other.subject) === undefined,
