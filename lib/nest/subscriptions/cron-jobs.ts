@@ -12,7 +12,7 @@ import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { listReportedSchedules } from '../../core/reports/handler-timing.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import type { ProblemRegistry } from '../../core/reports/problems.js';
-import { afterRealTime, realTimeOf } from '../../core/util/clock.js';
+import { afterAtMost, realTimeOf } from '../../core/util/clock.js';
 import type { CheckedHandlers } from '../handlers/check-handlers.js';
 import type { SubscribableHandler } from '../handlers/subscribable-handler.js';
 import type { ServerContext } from './subscribed.js';
@@ -148,7 +148,7 @@ export class CronJobs {
     const { connection, service: ownService } = options;
     // A test's fake timers must not hold up the start.
     const wait = (): Promise<void> =>
-      new Promise((resolve) => void afterRealTime(clock, getReplyTimeoutMs(clock), resolve));
+      new Promise((resolve) => void afterAtMost(realTimeOf(clock), getReplyTimeoutMs(clock), resolve));
     const { instances } = await queryInstances(driver, getQueriedCluster(connection), undefined, wait);
     // Another release of this service may have both another group and another schedule.
     const others = instances.filter(({ owner }) => owner === undefined || owner !== ownService);
