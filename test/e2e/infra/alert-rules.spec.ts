@@ -158,6 +158,7 @@ describe.skipIf(!hasPromtool())('the Grafana dashboard with a job selected (need
     'stan_lag_events',
     'stan_unacked_events',
     'stan_lost_events',
+    'stan_lost_events_current',
     'stan_durable_offline',
     'stan_durable_paused',
   ])("shows the exporter's %s only if that job has none", (metric) => {

@@ -56,12 +56,16 @@ describe('the Grafana dashboard and alert rules of infra/observability', () => {
 /** Labels that Prometheus itself adds. */
 const fromPrometheus = ['job', 'instance', 'le'];
 
-/** The series of a real registry and of the exporter, with their labels. */
+/** The series of a real registry in each format and of the exporter, with their labels. */
 function realMetrics(): Map<string, readonly string[]> {
-  const registry = new Registry();
-  const metrics = new StanMetrics({ registry });
-  const found = registry.getMetricsAsArray() as unknown as { name: string; labelNames: string[]; buckets?: unknown }[];
-  metrics.close();
+  const found = [Registry.PROMETHEUS_CONTENT_TYPE, Registry.OPENMETRICS_CONTENT_TYPE].flatMap((contentType) => {
+    const registry = new Registry();
+    registry.setContentType(contentType as never);
+    const metrics = new StanMetrics({ registry });
+    const all = registry.getMetricsAsArray() as unknown as { name: string; labelNames: string[]; buckets?: unknown }[];
+    metrics.close();
+    return all;
+  });
   const series = found.flatMap(({ name, labelNames, buckets }): [string, readonly string[]][] =>
     buckets === undefined
       ? [[name, labelNames]]
