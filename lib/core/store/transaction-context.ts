@@ -18,8 +18,7 @@ interface StoreScope {
  * Statements that use the handler's transaction stay in it.
  * @example
  * ```ts
- * declare const pool: import('pg').Pool;
- * await allowOutsideWrites(() => pool.query("INSERT INTO audit (action) VALUES ('payment attempted')"));
+ * await allowOutsideWrites(() => dataSource.query("INSERT INTO audit (action) VALUES ('payment attempted')"));
  * ```
  * @publicApi
  */
