@@ -1,4 +1,5 @@
 import type { MetadataStorage } from 'class-validator';
+import { readInitializers } from '../core/payload/declarations.js';
 import type { PayloadClass } from '../core/payload/schemas.js';
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
 import type { ClassSchemas, JsonSchema } from './json-schema.js';
@@ -155,7 +156,7 @@ function allowAbsentValues(schema: JsonSchema, type: PayloadClass, storage: Meta
     name,
     getKinds(name).includes('conditionalValidation') ? { anyOf: [property, { type: 'null' }] } : property,
   ]);
-  const defaults = new type() as Readonly<Record<string, unknown>>;
+  const defaults = readInitializers(type);
   const { required: listed = [], ...rest } = schema;
   const required = (listed as string[]).filter((name) => {
     // A name without validators comes from `@JSONSchema()` or `@Expose()`.

@@ -105,6 +105,17 @@ describe("a contract's document", () => {
     expect([isValid({ id: 'a' }), isValid({})]).toEqual([true, false]);
   });
 
+  it('describes a nested class whose constructor needs an argument', async () => {
+    class Money {
+      @v.IsInt() cents: number;
+      constructor({ cents }: { cents: number }) {
+        this.cents = cents;
+      }
+    }
+    const isValid = await compileDocument(createClass(Money, [v.ValidateNested()]));
+    expect([isValid({ value: { cents: 5 } }), isValid({ value: {} })]).toEqual([true, false]);
+  });
+
   it('accepts a Date as JSON has it, also if formats are not checked', async () => {
     const isValid = await compileDocument(createClass(Date, [v.IsDate(), Type(() => Date)]));
     expect([isValid({ value: new Date(0).toJSON() }), isValid({ value: true })]).toEqual([true, false]);

@@ -280,6 +280,20 @@ describe('a default', () => {
     });
   });
 
+  it('is left to the receiver if it comes from a constructor that needs an argument', async () => {
+    class Money {
+      @IsInt() cents: number;
+      @IsString() currency: string;
+      constructor({ cents, currency = 'EUR' }: { cents: number; currency?: string }) {
+        [this.cents, this.currency] = [cents, currency];
+      }
+    }
+    class Paid {
+      @Transform(({ value }) => new Money(value)) @ValidateNested() amount!: object;
+    }
+    expect(await send(Paid, { amount: { cents: 5 } })).toEqual({ amount: { cents: 5 } });
+  });
+
   it('is sent in a request', async () => {
     const rules = defineRequests({ find: { request: generated } }).rules.get('find');
     expect(await rules.toWire('request', {})).toEqual({ id: expect.any(String), at: expect.any(String) });
