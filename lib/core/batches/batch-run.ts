@@ -69,7 +69,7 @@ export class BatchRun {
    */
   whenAdded(): Promise<void> | undefined {
     this.hasReturned = true;
-    const failure = this.failedAdds.find(({ added }) => !added.isObserved);
+    const failure = this.failedAdds.find(({ added }) => !added.isHandled);
     if (!this.acksOnReturn || (this.pendingAdds === 0 && failure === undefined)) return undefined;
     return new Promise((resolve, reject) => {
       this.wait = { resolve, reject, failure };
@@ -135,8 +135,9 @@ export class BatchRun {
 
 /** The result of `add()`. Unlike for a plain promise, `await` calls the `then()` of a subclass. */
 export class AddPromise<T = void> extends Promise<T> {
-  /** Whether the handler has awaited it, or has attached a callback. */
-  isObserved = false;
+  /** Whether the handler has awaited or caught it, or a promise that passes its error on. */
+  isHandled = false;
+  private origin: { isHandled: boolean } = this;
 
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
@@ -146,8 +147,19 @@ export class AddPromise<T = void> extends Promise<T> {
     onFulfilled?: ((value: T) => Fulfilled | PromiseLike<Fulfilled>) | null,
     onRejected?: ((error: unknown) => Rejected | PromiseLike<Rejected>) | null,
   ): Promise<Fulfilled | Rejected> {
-    this.isObserved = true;
+    if (typeof onRejected !== 'function') return this.follow(super.then(onFulfilled));
+    this.origin.isHandled = true;
     return super.then(onFulfilled, onRejected);
+  }
+
+  override finally(onFinally?: (() => void) | null): Promise<T> {
+    return this.follow(super.then().finally(onFinally));
+  }
+
+  private follow<Result>(derived: Promise<Result>): Promise<Result> {
+    const next = new AddPromise<Result>((resolve) => resolve(derived));
+    next.origin = this.origin;
+    return next;
   }
 }
 

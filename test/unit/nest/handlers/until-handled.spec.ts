@@ -12,6 +12,9 @@ import { eventually, latch, nextTurn } from '../../../support/wait.js';
 const envelope = { intercept: (_context, next) => next.handle().pipe(map((data) => ({ data }))) };
 const failure = new Error('the disk is full');
 
+/** Has the effect of an app's `unhandledRejection` listener: the process survives, and the handler never sees the error. */
+const leaveUnhandled = (promise: Promise<unknown>) => void Promise.prototype.then.call(promise, undefined, String);
+
 describe.each([
   ['alone', []],
   ['behind an interceptor that wraps its result', [UseInterceptors(envelope)]],
@@ -89,6 +92,13 @@ describe.each([
 
   it.each([
     ['fails if it has ignored', () => undefined, failure],
+    ['fails if it has only called then() on', (added) => leaveUnhandled(added.then(String).then(String)), failure],
+    ['fails if it has only called finally() on', (added) => leaveUnhandled(added.finally(String)), failure],
+    [
+      'succeeds if it catches at the end of a chain on',
+      (added) => added.then(String).finally(String).catch(String),
+      'handled',
+    ],
     ['succeeds if it later catches', (added) => added.catch(() => undefined), 'handled'],
     [
       'succeeds if it later awaits and catches',
