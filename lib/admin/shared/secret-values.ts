@@ -43,7 +43,8 @@ export function redactText(text: string, isSecret: IsSecret): string {
     if (index < copiedUpTo) continue;
     const found = { name, from: index - quote.length, to: index + match.length };
     const edit =
-      quote === '' ? findAfterBareName(text, found, isSecret) : findAfterQuotedName(text, found, quote, isSecret);
+      (isSecret(name) ? toEdit(text, skip(keyColumns, text, found.to), keyEnd) : undefined) ??
+      (quote === '' ? findAfterBareName(text, found, isSecret) : findAfterQuotedName(text, found, quote, isSecret));
     if (edit === undefined || edit.to === edit.from) continue;
     result += text.slice(copiedUpTo, edit.from) + edit.replacement;
     copiedUpTo = edit.to;
@@ -53,6 +54,10 @@ export function redactText(text: string, isSecret: IsSecret): string {
 
 /** A word and its closing quote, which has backslashes in JSON that is quoted in JSON. */
 const names = /([\w.%-]+)(\\*["'])?/g;
+
+/** Postgres reports a violated constraint as `Key (token, "userId")=(…) already exists`, and does not escape the values. */
+const keyColumns = /[\w\\":, )]{0,200}\)=\(/y;
+const keyEnd = /\) (?:already exists|conflicts with|is (?:not present|still referenced|duplicated))/g;
 
 /** A name, and its position including its quotes. */
 interface Name {
@@ -103,8 +108,6 @@ function findAfterBareName(text: string, name: Name, isSecret: IsSecret): Edit |
   }
   const isTag = text[name.to] === '>' && /<(?:\w+:)?$/.test(text.slice(Math.max(0, name.from - 20), name.from));
   if (isTag) return toEdit(text, name.to + 1, /<\//g);
-  // Postgres reports a violated constraint as `Key (token)=(…) already exists`.
-  if (text.startsWith(')=(', name.to)) return toEdit(text, name.to + 3, /\) /g);
   const parameter = skip(equals, text, name.to);
   const value = parameter ?? skip(colon, text, name.to);
   if (value === undefined) return undefined;

@@ -65,6 +65,10 @@ describe('Redactor', () => {
     ['user[password]=hunter2&user%5Btoken%5D=hunter2', 'user[password]=[redacted]&user%5Btoken%5D=[redacted]'],
     ['host=db card_number=hunter2 user=a', 'host=db card_number=[redacted] user=a'],
     ['Key (token)=(hunter2) already exists.', 'Key (token)=([redacted]) already exists.'],
+    ['Key (token)=(a) hunter2) is not present in table "a".', 'Key (token)=([redacted]) is not present in table "a".'],
+    ['Key ("apiToken")=(hunter2) already exists.', 'Key ("apiToken")=([redacted]) already exists.'],
+    ['Key (token, "userId")=(hunter2, 1) already exists.', 'Key (token, "userId")=([redacted]) already exists.'],
+    ['Key (lower(token::text))=(hunter2) already exists.', 'Key (lower(token::text))=([redacted]) already exists.'],
     ['Authorization: Bearer hunter2\r\nHost: a', 'Authorization: [redacted]\r\nHost: a'],
     ['it failed (Cookie: a=hunter2; b=hunter2); retrying', 'it failed (Cookie: [redacted]); retrying'],
     ['name="password"\r\n\r\nhunter2\r\n--a', 'name="password"\r\n\r\n[redacted]\r\n--a'],
@@ -95,6 +99,7 @@ describe('Redactor', () => {
     '{"field":"password","value: too short":true,"a":"b"}',
     'TokenExpiredError: jwt expired\n    at Tokens.verify (/app/token.service.ts:12:5)',
     'nestjs-stan resume password:reset --service tokens',
+    'violates "tokens_pkey", Key (id)=(1) already exists.',
   ])('leaves %j, which only mentions a secret name', (text) => {
     expect(redact(text)).toBe(text);
     expect(redactor.redactErrors('message', text)).toBe(text);
