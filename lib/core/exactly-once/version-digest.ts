@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 import type { HandlerDelivery } from '../delivery/run.js';
 import type { DriverMessage } from '../driver/driver.js';
@@ -16,7 +16,7 @@ export function computeDigest(
 ): string {
   const id = mergeHeaders(headerText, decoded?.headers).get('id');
   const unwrapped = decoded?.headers === undefined ? undefined : toJson(decoded.data);
-  return [version, ...[subject, id, bytes, unwrapped].map(hash)].join(':');
+  return [version, ...[subject, id, bytes, unwrapped].map(toShortHash)].join(':');
 }
 
 /**
@@ -33,8 +33,8 @@ export function isReusedVersion({ digest = '', mode }: VersionedEntity, stored: 
   return mode === 'every' && !content.some((part, index) => part !== '' && part === storedContent[index]);
 }
 
-function hash(part: string | Buffer | undefined): string {
-  return part === undefined ? '' : createHash('sha256').update(part).digest('base64').slice(0, 16);
+function toShortHash(part: string | Buffer | undefined): string {
+  return part === undefined ? '' : hash('sha256', part, 'base64').slice(0, 16);
 }
 
 function toJson(data: unknown): string | undefined {

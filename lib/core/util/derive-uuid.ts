@@ -1,9 +1,10 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 /** A UUID (version 8) that is the same for the same parts. Stored ids depend on it, so it must not change. */
 export function deriveUuid(parts: readonly (string | number)[], bytes: Uint8Array | string = ''): string {
-  const hash = createHash('sha256').update(JSON.stringify(parts)).update(bytes).digest();
-  hash.writeUInt8((hash.readUInt8(6) & 0x0f) | 0x80, 6);
-  hash.writeUInt8((hash.readUInt8(8) & 0x3f) | 0x80, 8);
-  return hash.toString('hex', 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+  const prefix = JSON.stringify(parts);
+  // A third of the time of `createHash()`.
+  const hex = hash('sha256', typeof bytes === 'string' ? prefix + bytes : Buffer.concat([Buffer.from(prefix), bytes]));
+  const variant = '89ab'.charAt(parseInt(hex.charAt(16), 16) % 4);
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-8${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20, 32)}`;
 }
