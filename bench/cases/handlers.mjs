@@ -26,19 +26,6 @@ export default [
     },
   ]),
   {
-    name: 'stan/handler/zod',
-    title: 'contract with zod',
-    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1.3 }],
-    seconds: 22,
-    setup: deliver('stan', 'zod', 100_000),
-  },
-  {
-    name: 'stan/handler/class',
-    title: 'contract with a class-validator class',
-    rows: [{ metric: 'cpuMicros', baseline: 'raw client', atMost: 1.15 }],
-    setup: deliver('stan', 'class', 30_000),
-  },
-  {
     name: 'stan/handler/lanes',
     title: 'async handler with `lane`, 100 keys',
     rows: [{ metric: 'cpuMicros', baseline: 'no lanes' }],

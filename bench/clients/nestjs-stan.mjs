@@ -4,7 +4,7 @@ import { lastValueFrom } from 'rxjs';
 
 import { uniqueName } from '../harness/meter.mjs';
 import { startNestApp } from './nest-app.mjs';
-import { Ticket, ticketSchema } from './tickets.mjs';
+import { payloads } from './payloads.mjs';
 
 export async function createPublisher(broker, contract) {
   const client = new ClientStan({ ...toConnection(broker), contract });
@@ -16,12 +16,12 @@ export async function createPublisher(broker, contract) {
   };
 }
 
-export function subscribe(broker, { subjects, handler, group, store, ...options }, onEvent) {
+export function subscribe(broker, { subjects, handler, size = 'small', group, store, ...options }, onEvent) {
   const subscription = { ...(group && durableQueue(group)), startAt: 'first', ...options };
   const strategy = new ServerStan({ ...toConnection(broker), subscription, store });
-  const schema = { zod: ticketSchema, class: Ticket, 'class-and-pipe': Ticket }[handler];
+  const schema = payloads[size][handler.replace('-and-pipe', '')];
   const pattern = schema && defineEvents({ [subjects[0]]: schema }).EventPattern;
-  return startNestApp({ strategy, subjects, handler, onEvent, pattern });
+  return startNestApp({ strategy, subjects, handler, size, onEvent, pattern });
 }
 
 function toConnection({ kind, url, clusterId }) {

@@ -3,7 +3,7 @@ import { jetstream, jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 
 import { uniqueName } from '../harness/meter.mjs';
-import { rawHandlers } from './tickets.mjs';
+import { createRawHandler } from './payloads.mjs';
 
 export async function createPublisher({ url }) {
   const js = jetstream(await connect({ servers: url }));
@@ -15,7 +15,7 @@ export async function subscribe({ url }, { subjects: [stream], handler, maxInFli
   const config = { durable_name: group, ack_policy: 'explicit', deliver_policy: 'all', max_ack_pending: maxInFlight };
   await (await jetstreamManager(connection)).consumers.add(stream, config);
   const consumer = await jetstream(connection).consumers.get(stream, group);
-  const handle = rawHandlers[handler](onEvent, (message) => message.ack());
+  const handle = createRawHandler({ handler }, onEvent, (message) => message.ack());
   const callback = (message) => void handle(message.json(), message);
   const messages = await consumer.consume({ max_messages: maxInFlight, callback });
   return async () => {

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect } from 'node-nats-streaming';
 
 import { uniqueName } from '../harness/meter.mjs';
-import { rawHandlers } from './tickets.mjs';
+import { createRawHandler } from './payloads.mjs';
 
 export async function createPublisher(broker) {
   const client = await open(broker);
@@ -14,14 +14,14 @@ export async function createPublisher(broker) {
   return { publish, publishAsync };
 }
 
-export async function subscribe(broker, { subjects: [subject], handler, maxInFlight, group }, onEvent) {
+export async function subscribe(broker, { subjects: [subject], handler, size, maxInFlight, group }, onEvent) {
   const client = await open(broker);
   const options = client.subscriptionOptions().setMaxInFlight(maxInFlight).setManualAckMode(true);
   if (group !== undefined) options.setDurableName(group);
   const subscription = client.subscribe(subject, group, options.setDeliverAllAvailable());
   // A message can overtake the confirmation of the subscription, and the client cannot ack it until then.
   let early = [];
-  const handle = rawHandlers[handler](onEvent, (message) =>
+  const handle = createRawHandler({ handler, size }, onEvent, (message) =>
     early === undefined ? message.ack() : early.push(message),
   );
   subscription.on('message', (message) => handle(JSON.parse(message.getData()), message));

@@ -1,5 +1,4 @@
-import { plainToInstance } from 'class-transformer';
-import { IsNumber, IsString, Length, Min, validate } from 'class-validator';
+import { IsNumber, IsString, Length, Min } from 'class-validator';
 import { z } from 'zod';
 
 export const ticket = {
@@ -27,23 +26,3 @@ export const ticketSchema = z.object({
   userId: z.string(),
   venue: z.string(),
 });
-
-/** What the user of a raw client writes in place of each kind of Nest handler. `manual` leaves the ack to `onEvent`. */
-export const rawHandlers = {
-  bare: (onEvent, ack) => (data, message) => {
-    onEvent(data);
-    ack(message);
-  },
-  zod: (onEvent, ack) => (data, message) => {
-    onEvent(ticketSchema.parse(data));
-    ack(message);
-  },
-  class: (onEvent, ack) => async (data, message) => {
-    const instance = plainToInstance(Ticket, data);
-    const errors = await validate(instance, { whitelist: true, forbidUnknownValues: false });
-    if (errors.length > 0) throw new Error(errors.join('; '));
-    onEvent(instance);
-    ack(message);
-  },
-  manual: (onEvent, ack) => (data, message) => onEvent(data, () => ack(message)),
-};

@@ -34,6 +34,7 @@ const headings = {
   counts: 'Counts per event of the whole service',
   stan: 'NATS Streaming',
   jetstream: 'JetStream',
+  payloads: 'Contracts, enhancers and `version`',
   embedded: 'Embedded broker',
   tools: 'Command-line tools',
 };

@@ -22,13 +22,9 @@ const services = {
     return ['nestjs-stan', { handler: 'io', store: db.store, maxInFlight: 400 }, handle];
   },
 
-  inbox(db, _consumer, onCommit) {
-    const handle = async (view, context) => {
-      await db.insert(context.getTransaction(), [view]);
-      onCommit(1);
-    };
-    return ['nestjs-stan', { handler: 'io', store: db.store, maxInFlight: 64, concurrency: 32, inbox }, handle];
-  },
+  inbox: perEvent({ inbox }),
+
+  version: perEvent({ version: { stream: 'view', key: ({ entity }) => entity, version: ({ version }) => version } }),
 
   rawBatch(db, consumer, onCommit) {
     const queue = [];
@@ -61,6 +57,16 @@ const services = {
     return ['raw client', { handler: 'manual', maxInFlight: 64 }, handle];
   },
 };
+
+function perEvent(options) {
+  return (db, _consumer, onCommit) => {
+    const handle = async (view, context) => {
+      await db.insert(context.getTransaction(), [view]);
+      onCommit(1);
+    };
+    return ['nestjs-stan', { handler: 'io', store: db.store, maxInFlight: 64, concurrency: 32, ...options }, handle];
+  };
+}
 
 /** Starts a new service on a backlog. */
 export async function ingest({ count, ...setup }) {

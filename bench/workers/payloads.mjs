@@ -1,18 +1,22 @@
 import { defineEvents } from 'nestjs-stan';
-import { z } from 'zod';
 
-import { createPublisher } from '../clients/nestjs-stan.mjs';
-import { Ticket, ticketSchema } from '../clients/tickets.mjs';
+import { loadClient } from '../clients/index.mjs';
+import { payloads, toValidInstance } from '../clients/payloads.mjs';
 import { measure, publishInWindow } from '../harness/meter.mjs';
+import { own } from '../harness/run-case.mjs';
 
-const schemas = {
-  zod: ticketSchema,
-  default: ticketSchema.extend({ currency: z.string().default('EUR') }),
-  class: Ticket,
-};
-let publisher;
+let publishOne;
 
-export async function publish({ broker, subject, schema, event, count }) {
-  publisher ??= await createPublisher(broker, schema && defineEvents({ [subject]: schemas[schema] }));
-  return measure(count, () => publishInWindow(count, 1_024, (done) => publisher.publish(subject, event, done)));
+export async function publish({ count, ...setup }) {
+  publishOne ??= await createPublish(setup);
+  return measure(count, () => publishInWindow(count, 256, publishOne));
+}
+
+async function createPublish({ client, broker, subject, size, contract }) {
+  const { event, [contract]: schema } = payloads[size];
+  const { createPublisher } = await loadClient(client, broker);
+  const { publish } = await createPublisher(broker, schema && defineEvents({ [subject]: schema }));
+  if (client === own || schema === undefined) return (done) => publish(subject, event, done);
+  if (contract !== 'class') return (done) => publish(subject, schema.parse(event), done);
+  return (done) => toValidInstance(schema, event).then((instance) => publish(subject, instance, done), done);
 }

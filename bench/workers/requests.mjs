@@ -1,49 +1,58 @@
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientProxyFactory, MessagePattern, Transport } from '@nestjs/microservices';
-import { ClientStan, ServerStan } from 'nestjs-stan';
+import { ClientStan, defineRequests, ServerStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
-import { firstValueFrom, retry } from 'rxjs';
+import { firstValueFrom, map, retry } from 'rxjs';
 
-import { ticket } from '../clients/tickets.mjs';
+import { payloads } from '../clients/payloads.mjs';
 import { measure, publishInWindow, uniqueName } from '../harness/meter.mjs';
 import { own } from '../harness/run-case.mjs';
 
 const subject = uniqueName();
 let started;
 
-export async function send({ client, broker, count, window }) {
-  const caller = await (started ??= start(client === own ? createOwn(broker) : createNests(broker)));
-  const request = (done) => firstValueFrom(caller.send(subject, ticket)).then(() => done(), done);
+/** With `typedSize`, both sides check the request and the reply, which are that payload. */
+export async function send({ client, broker, count, window, typedSize }) {
+  const { event } = payloads[typedSize ?? 'small'];
+  const create = client === own ? createOwn : createNests;
+  const sendOne = await (started ??= start(create(broker, payloads[typedSize]?.zod), event));
+  const request = (done) => firstValueFrom(sendOne(event)).then(() => done(), done);
   return measure(count, () => publishInWindow(count, window, request));
 }
 
-async function start({ server, caller }) {
+async function start({ server, sendOne, pattern = MessagePattern, check = (data) => data }, event) {
   class Echo {
     async reply(data) {
-      return data;
+      return check(check(data));
     }
   }
-  MessagePattern(subject)(Echo.prototype, 'reply', Object.getOwnPropertyDescriptor(Echo.prototype, 'reply'));
+  pattern(subject)(Echo.prototype, 'reply', Object.getOwnPropertyDescriptor(Echo.prototype, 'reply'));
   Controller()(Echo);
   class AppModule {}
   Module({ controllers: [Echo] })(AppModule);
   const app = await NestFactory.createMicroservice(AppModule, { ...server, logger: ['error'], abortOnError: false });
   await app.listen();
   // Nest's transport does not wait until the broker has its subscription.
-  await firstValueFrom(caller.send(subject, ticket).pipe(retry({ count: 20, delay: 50 })));
-  return caller;
+  await firstValueFrom(sendOne(event).pipe(retry({ count: 20, delay: 50 })));
+  return sendOne;
 }
 
-function createOwn({ kind, url, clusterId }) {
+function createOwn({ kind, url, clusterId }, schema) {
   const connection = { clusterId, servers: url, driver: kind === 'jetstream' ? jetstream() : undefined };
+  const requests = schema && defineRequests({ [subject]: { request: schema, reply: schema } });
+  const caller = new ClientStan({ ...connection, clientId: uniqueName(), requests });
   return {
     server: { strategy: new ServerStan({ ...connection, clientId: uniqueName(), answerRequests: true }) },
-    caller: new ClientStan({ ...connection, clientId: uniqueName() }),
+    sendOne: (data) => caller.send(subject, data),
+    pattern: requests?.MessagePattern,
   };
 }
 
-function createNests({ url }) {
+function createNests({ url }, schema) {
   const server = { transport: Transport.NATS, options: { servers: [url], queue: 'bench' } };
-  return { server, caller: ClientProxyFactory.create(server) };
+  const caller = ClientProxyFactory.create(server);
+  if (schema === undefined) return { server, sendOne: (data) => caller.send(subject, data) };
+  const check = (data) => schema.parse(data);
+  return { server, sendOne: (data) => caller.send(subject, check(data)).pipe(map(check)), check };
 }

@@ -22,12 +22,13 @@ export async function publishAwaited({ subject, count, requests, event, method, 
   return measure(count, () => Promise.all(Array.from({ length: requests }, loop)));
 }
 
-export async function deliver({ client, broker, subject, handler, count, event, hasLanes }) {
+export async function deliver({ client, broker, subject, handler, size, count, event, hasLanes }) {
   const { subscribe } = await loadClient(client, broker);
   const { onEvent, done } = measureArrivals(count);
   const options = {
     subjects: [subject],
     handler,
+    size,
     maxInFlight,
     ...(hasLanes && { lane: ({ id }) => id, singleActive: false }),
   };
