@@ -183,9 +183,10 @@ async function attemptTransaction<T>(
     if (conflict !== undefined) failure = { error: failure?.error ?? conflict, thrown: conflict };
     if (failure !== undefined) throw failure.thrown;
   };
-  const attempt = async (tx: unknown): Promise<T> => {
+  const attempt = (tx: unknown): Promise<T> => {
     // The store may retry the callback itself, so end the previous attempt.
-    if (hasBegun) await endTransaction(handled, failure ?? { error: new EventStoreError(action, {}, true) });
+    const ending = hasBegun && endTransaction(handled, failure ?? { error: new EventStoreError(action, {}, true) });
+    if (ending instanceof Promise) return ending.then(() => attempt(tx));
     failure = undefined;
     hasBegun = false;
     // The store may wait for these calls too, but their errors are the handler's.
@@ -193,7 +194,8 @@ async function attemptTransaction<T>(
   };
   try {
     const result = await withoutWriteWatch(() => store.transaction(attempt));
-    await endTransaction(handled);
+    const ending = endTransaction(handled);
+    if (ending !== undefined) await ending;
     return { result };
   } catch (cause) {
     // Neither of these may be repeated at once: the handler's writes have stayed, or it is still running.
