@@ -34,6 +34,8 @@ contract(
       await shop.add('old');
       await shop.add('old');
       const load = shop.runLoad();
+      // After an earlier failure, nothing awaits it.
+      load.catch(() => undefined);
 
       await shop.deploy('old', 'new');
       await shop.deploy('new', 'old');
@@ -148,7 +150,10 @@ class Shop {
         read('dead-letters', 'list', '--service', 'orders'),
         read('schedules', 'list'),
         // This exits with 1 for an error, and with 2 if it cannot read a source.
-        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl),
+        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl).catch((error) => {
+          if (release === 'old' && isFalseStall(error.cause)) return JSON.parse(error.cause.stdout);
+          throw error;
+        }),
       ]);
       expect(pauses, release).toMatchObject(paused.map((subject) => ({ service: 'orders', subject })));
       expect(deadLetters, release).toMatchObject(this.refunds.map(() => ({ state: 'open' })));
@@ -209,6 +214,13 @@ class Shop {
       throw new Error(`${release}: ${cause.message}${cause.stdout}`, { cause });
     }
   }
+}
+
+/** The `doctor` of 1.0.5 calls the short read of a schedule stalled, if an instance of 1.0.5 has one open just then. */
+function isFalseStall({ code, stdout }: { code?: number; stdout?: string } = {}): boolean {
+  if (code !== 1) return false;
+  const errors = JSON.parse(stdout).filter(({ severity }) => severity === 'error');
+  return errors.every(({ rule, subject, service }) => rule === 'stalled' && subject === 'cron' && service !== 'orders');
 }
 
 interface Member {

@@ -128,3 +128,16 @@ it('a probe that the user may not close is no problem, and is left out of report
   expect((await channels.channel(subject))?.subscriptions).toMatchObject([durable]);
   await harness.driver.close(100);
 });
+
+it("the read of a channel's last event is left out of reports", async () => {
+  const server = await startRealServer();
+  const harness = await connect(server);
+  await harness.driver.ensureChannel(subject);
+  const reading = harness.driver.readLast(subject, 60_000);
+  await eventually(async () => (await listInboxes(server)).length === 1);
+  const channels = new MonitoredChannels(new StanMonitoring({ url: server.monitoringUrl }));
+  const { subscriptions } = await channels.channel(subject);
+  await harness.publish('last');
+  await reading;
+  expect(subscriptions).toEqual([]);
+});

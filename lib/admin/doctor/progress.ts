@@ -16,7 +16,7 @@ export class ProgressMonitor {
 
   constructor(private readonly observeMs = 3_000) {}
 
-  /** Returns the blocked subscriptions that do not move while they are observed. */
+  /** Returns the blocked subscriptions that stay open and do not move while they are observed. */
   async findStuck(
     source: ChannelSource,
     subscriptions: readonly SubscriptionDetails[],
@@ -37,8 +37,7 @@ export class ProgressMonitor {
       await inParallel(open, readConcurrency, async (before) => {
         const channel = await source.channel(before.subject, ignoreUnavailable);
         const after = channel?.subscriptions.find((one) => toKey(one) === toKey(before));
-        if (after !== undefined && (!isBlocked(after) || toPosition(after) !== toPosition(before)))
-          stuck.delete(before);
+        if (after === undefined || !isBlocked(after) || toPosition(after) !== toPosition(before)) stuck.delete(before);
       });
     }
     return stuck;

@@ -2,7 +2,6 @@ import { createProbeRequest } from '../../core/driver/driver.js';
 import type { EventIdentity } from '../../core/driver/same-channel.js';
 import { NotConnectedError } from '../../core/errors/connection.js';
 import type { StartAt } from '../../core/options/subscription.js';
-import { probeAckWaitSecs } from '../../core/reports/channel-info.js';
 import { afterRealTime } from '../../core/util/clock.js';
 import { MsgProto } from './msg-proto.js';
 import { startReplyTimeout } from './reply-timeout.js';
@@ -23,8 +22,7 @@ export async function probeChannel(
   const { clientId, connectTimeoutMs } = session.options;
   let event = undefined as EventIdentity | undefined;
   let onEvent = (): void => undefined;
-  const request = { ...createProbeRequest(subject, 'new'), ackWaitMs: probeAckWaitSecs * 1_000 };
-  const native = session.subscribe(request, startAt, (bytes, from, to) => {
+  const native = session.subscribe(createProbeRequest(subject, 'new'), startAt, (bytes, from, to) => {
     event ??= new MsgProto(bytes, from, to);
     onEvent();
     return true;

@@ -28,4 +28,10 @@ describe('ProgressMonitor', () => {
     const source = { channel: () => Promise.resolve({ subscriptions: [{ ...before, ...change }] }) };
     expect((await new ProgressMonitor(30).findStuck(source, [before])).has(before)).toBe(isStuck);
   });
+
+  it('does not report a subscription that closes while it is observed, such as the read of a schedule', async () => {
+    const reader = { ...fullWindow, durableName: undefined, clientId: 'orders-1', behind: 0, unacked: 1 };
+    const source = { channel: () => Promise.resolve({ subscriptions: [] }) };
+    expect(await new ProgressMonitor(30).findStuck(source, [reader])).toEqual(new Set());
+  });
 });
