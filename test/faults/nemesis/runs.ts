@@ -9,6 +9,11 @@ export interface Run {
   readonly id: number;
   readonly sequence: number;
   readonly epoch: number;
+  /**
+   * The time of storing if the event may have been sent twice, or else 0. A killed nats-streaming-server may store the
+   * second copy under the sequence of the first, and serve the first after its next restart.
+   */
+  readonly copy: number;
   readonly link: number;
   readonly redelivered: boolean;
   readonly storedAt: number;
@@ -21,13 +26,18 @@ export interface Run {
 export function readRuns(history: readonly HistoryRecord[], epochs: Epochs): Run[] {
   const runs: Run[] = [];
   const open = new Map<string, Run>();
+  const resent = new Set(
+    history.flatMap((record) =>
+      record.type === 'rejected' || (record.type === 'resolved' && record.attempts > 1) ? [record.id] : [],
+    ),
+  );
   for (const record of history) {
     if (record.type === 'start') {
-      const run = toRun(record, epochs);
+      const run = toRun(record, epochs, resent);
       runs.push(run);
       open.set(processMessageKey(run), run);
     } else if (record.type === 'done' || record.type === 'failed') {
-      const run = open.get(processMessageKey(toRun(record, epochs)));
+      const run = open.get(processMessageKey(toRun(record, epochs, resent)));
       if (record.type === 'done') run!.doneAt = record.at;
       else run!.failedAt = record.at;
     }
@@ -47,7 +57,8 @@ export function subscriptionKey(run: Pick<Run, 'subscription' | 'process' | 'inc
 export const auditKey = (process: Consumer): string => `audit of ${process}`;
 
 /** One stored message at one subscription. */
-export const messageKey = (run: Run): string => `${subscriptionKey(run)} ${String(run.epoch)}:${String(run.sequence)}`;
+export const messageKey = (run: Run): string =>
+  `${subscriptionKey(run)} ${String(run.epoch)}:${String(run.sequence)}${run.copy === 0 ? '' : ` stored at ${String(run.copy)}`}`;
 
 /** One stored message at one subscription in one process. */
 export const processMessageKey = (run: Run): string =>
@@ -65,9 +76,9 @@ export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map
   return groups;
 }
 
-function toRun(record: HandlerRecord & { readonly at: number }, epochs: Epochs): Run {
+function toRun(record: HandlerRecord & { readonly at: number }, epochs: Epochs, resent: ReadonlySet<number>): Run {
   const { process, incarnation, subscription, id, sequence, link, redelivered, storedAt, at } = record;
   const epoch = epochs.storedIn(storedAt);
   const about = { process, incarnation, subscription, id, sequence, epoch, link, redelivered, storedAt };
-  return { ...about, startedAt: at, doneAt: undefined, failedAt: undefined };
+  return { ...about, copy: resent.has(id) ? storedAt : 0, startedAt: at, doneAt: undefined, failedAt: undefined };
 }

@@ -147,6 +147,19 @@ describe('the nemesis checker', () => {
     expect(afterFailure.failures()).toEqual([]);
   });
 
+  it('tells two stored copies with one sequence apart, if the event was sent twice', () => {
+    const again = (attempts: number, storedAt: number) =>
+      history()
+        .published(3, 'S1', attempts)
+        .handledByAll(3, { storedAt: 9_000 })
+        .handled(3, { storedAt, link: 1 })
+        .failures();
+    const name = 'no process handles an event twice, in sequence or concurrently';
+    expect(again(2, 8_000)).toEqual([]);
+    expect(again(2, 9_000)).toEqual([name]);
+    expect(again(1, 8_000)).toEqual([name]);
+  });
+
   it('allows a resumed JetStream leader to repeat only first deliveries of older events, and only briefly', () => {
     const repeat = ({ afterMs = 0, resendsAfterFreeze = true, end = 'done', ...how }) => {
       const { records } = history()
