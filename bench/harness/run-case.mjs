@@ -95,8 +95,9 @@ async function runRounds(benchCase, env, options, { samples, errors }) {
         contestants = contestants.filter((other) => other !== contestant);
       }
     }
-    // Rotate the order, since each contestant inherits the server's state from the previous one.
-    contestants = [...contestants.slice(1), ...contestants.slice(0, 1)];
+    // Each contestant inherits the server's state from the previous one. A rotation alone would keep that neighbour.
+    contestants = contestants.toReversed();
+    if (round % 2 === 1) contestants = [...contestants.slice(1), ...contestants.slice(0, 1)];
     const nextRoundEndsAt = 2 * performance.now() - roundStartedAt;
     if (fixedRounds === undefined && round + 1 >= minRounds && nextRoundEndsAt > deadline) return;
   }
