@@ -57,7 +57,7 @@ describe('the image of infra/Dockerfile', () => {
     const exporter = getCommand(findManifest('Deployment', 'stan-exporter'));
     const trigger = new URL(findManifest('ScaledObject', 'orders').spec.triggers[0].metadata.url);
     const address = `127.0.0.1:${await freePort()}`;
-    const args = exporter.args.map((word) => (word === trigger.port ? address : word));
+    const args = exporter.args.map((word) => (word === `0.0.0.0:${trigger.port}` ? address : word));
     startContainer(image, { ...exporter.env, ...urls }, args);
     trigger.host = address;
     await waitForResponse(trigger.href, { lag: 0 });
