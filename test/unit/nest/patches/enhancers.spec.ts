@@ -13,7 +13,7 @@ import { Reflector } from '@nestjs/core';
 import { Ctx, Payload, RpcException } from '@nestjs/microservices';
 import { Exclude, Transform } from 'class-transformer';
 import { IsInt, IsOptional, ValidateBy } from 'class-validator';
-import { catchError, concat, EMPTY, lastValueFrom, map, of, retry, Subject, takeUntil, throwError } from 'rxjs';
+import { catchError, concat, defer, EMPTY, lastValueFrom, map, of, retry, Subject, takeUntil, throwError } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 
 import {
@@ -26,6 +26,7 @@ import {
 import { MemoryEventStore } from '../../../../lib/testing/index.js';
 import { startFakeApp } from '../../../support/fake-app.js';
 import { settled } from '../../../support/fake-clock.js';
+import { nestVersion } from '../../../support/nest-version.js';
 import { eventually, latch } from '../../../support/wait.js';
 
 class Order {
@@ -223,14 +224,18 @@ describe.each([
   ['returns an array with a promise that rejects with', (error: Error) => [Promise.reject(error)]],
 ])('if a handler %s an error, an interceptor', (_, failWith) => {
   const awaiting = UseInterceptors({ intercept: (_context, next) => lastValueFrom(next.handle()).catch(() => ({})) });
+  const retrying = piping(retry(1));
+  const calling = UseInterceptors({ intercept: (_context, next) => defer(() => next.handle()).pipe(retry(1)) });
 
-  it.each([
+  it.for([
     ['replaces it with a value', piping(catchError(() => of({ success: false }))), 'deadLetter'],
     ['catches it, and resolves with a value', awaiting, 'deadLetter'],
     ['wraps each result', piping(map((data) => ({ data }))), 'deadLetter'],
     ['replaces it with EMPTY', piping(catchError(() => EMPTY)), 'acked'],
-    ['runs the handler again with success', piping(retry(1)), 'acked'],
-  ])('that %s', async (_name, interceptor, outcome) => {
+    ['runs the handler again with success', retrying, 'acked'],
+    ['calls handle() again with success', calling, 'acked'],
+  ])('that %s', async ([, interceptor, outcome], { skip }) => {
+    skip(interceptor === retrying && nestVersion === '10.0.0', 'Nest 10.0.0 runs a handler once for each handle()');
     let runs = 0;
     const body = () => ((runs += 1) === 1 ? failWith(new NonRetriableException('no')) : { saved: true });
     expect(await outcomeWith([interceptor], body)).toBe(outcome);
