@@ -55,12 +55,15 @@ it.each([
   expect(await registry.metrics()).toContain('# TYPE stan_problems gauge');
 });
 
-it.each([
-  [Registry.PROMETHEUS_CONTENT_TYPE, 'stan_lost_events'],
-  [Registry.OPENMETRICS_CONTENT_TYPE, 'stan_lost_events_current'],
-])('gives each metric family its own name in the format %s', async (contentType, gauge) => {
+it.for([
+  ['Prometheus', 'stan_lost_events'],
+  ['OpenMetrics', 'stan_lost_events_current'],
+])('gives each metric family its own name in the %s format', async ([format, gauge], { skip }) => {
   const registry = new Registry();
-  registry.setContentType(contentType as never);
+  if (format === 'OpenMetrics') {
+    skip(!('setContentType' in registry), 'OpenMetrics is new in prom-client 15');
+    registry.setContentType(Registry.OPENMETRICS_CONTENT_TYPE as never);
+  }
   const metrics = new StanMetrics({ registry });
   cleanUpAfterTest(() => metrics.close());
   const text = await registry.metrics();
