@@ -150,8 +150,9 @@ class Shop {
         read('dead-letters', 'list', '--service', 'orders'),
         read('schedules', 'list'),
         // This exits with 1 for an error, and with 2 if it cannot read a source.
-        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl).catch((error) => {
-          if (release === 'old' && isFalseStall(error.cause)) return JSON.parse(error.cause.stdout);
+        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl).catch((error: unknown) => {
+          const exit = (error as Error).cause as { code?: number; stdout: string };
+          if (release === 'old' && isFalseStall(exit)) return JSON.parse(exit.stdout);
           throw error;
         }),
       ]);

@@ -137,7 +137,7 @@ it("the read of a channel's last event is left out of reports", async () => {
   await eventually(async () => (await listInboxes(server)).length === 1);
   const channels = new MonitoredChannels(new StanMonitoring({ url: server.monitoringUrl }));
   const { subscriptions } = await channels.channel(subject);
-  await harness.publish('last');
+  harness.publish('last');
   await reading;
   expect(subscriptions).toEqual([]);
 });
