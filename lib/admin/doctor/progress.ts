@@ -3,7 +3,6 @@ import type { ChannelSource, SubscriptionDetails } from '../../core/reports/chan
 import { stallLimitMs } from '../../core/reports/problems.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency } from '../shared/channel-reader.js';
-import { ignoreUnavailable } from '../shared/session.js';
 import { toKey } from './snapshot.js';
 
 /**
@@ -35,8 +34,11 @@ export class ProgressMonitor {
     for (let open = [...stuck].filter(isUndecided); open.length > 0; open = [...stuck].filter(isUndecided)) {
       await sleep(this.observeMs / 6);
       await inParallel(open, readConcurrency, async (before) => {
-        const channel = await source.channel(before.subject, ignoreUnavailable);
+        const unavailable: string[] = [];
+        const channel = await source.channel(before.subject, (what) => void unavailable.push(what));
         const after = channel?.subscriptions.find((one) => toKey(one) === toKey(before));
+        // A consumer whose servers are down is missing too, but has not closed.
+        if (after === undefined && unavailable.length > 0) return;
         if (after === undefined || !isBlocked(after) || toPosition(after) !== toPosition(before)) stuck.delete(before);
       });
     }

@@ -34,4 +34,12 @@ describe('ProgressMonitor', () => {
     const source = { channel: () => Promise.resolve({ subscriptions: [] }) };
     expect(await new ProgressMonitor(30).findStuck(source, [reader])).toEqual(new Set());
   });
+
+  it('keeps reporting a consumer whose servers go down while it is observed', async () => {
+    const channel = (_subject, onUnavailable) => {
+      onUnavailable('the consumer "mail" of the stream "orders"');
+      return Promise.resolve({ subscriptions: [] });
+    };
+    expect(await new ProgressMonitor(30).findStuck({ channel }, [onJetStream])).toEqual(new Set([onJetStream]));
+  });
 });
