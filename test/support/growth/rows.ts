@@ -315,7 +315,8 @@ const routeRows: Row[] = [
   }),
   post(
     'api/parked/skip',
-    (shop, subject, id) => park(shop, subject, id).then(() => ({ stream: 'order', key: String(id), upTo: 0 })),
+    (shop, subject, id) =>
+      park(shop, subject, id).then(() => ({ stream: 'order', key: String(id), upTo: 1, ifParked: 'delete' })),
     versioned,
   ),
 ];
