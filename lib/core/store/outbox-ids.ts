@@ -19,16 +19,15 @@ export class OutboxIds {
 }
 
 /** Runs a handler whose outbox events in `tx` get ids that follow from `origin`. */
-export async function withOutboxIds(tx: unknown, origin: Origin, handler: () => Promise<void>): Promise<void> {
+export function withOutboxIds(tx: unknown, origin: Origin, handler: () => Promise<void>): Promise<void> {
   const key = resolveTransaction(tx);
   if (key === undefined) return handler();
   idsByTransaction.set(key, new OutboxIds(origin));
-  try {
-    await handler();
-  } finally {
-    // An adapter may use the same object for its next transaction.
-    idsByTransaction.delete(key);
-  }
+  // An adapter may use the same object for its next transaction.
+  const forget = (): boolean => idsByTransaction.delete(key);
+  const running = handler();
+  running.then(forget, forget);
+  return running;
 }
 
 /** Undefined unless a handler with `inbox` or `version` is running in `tx`. */
