@@ -67,6 +67,20 @@ describe('an outbox event in a transaction of another Postgres pool', () => {
     expect(warnings).toEqual([]);
   });
 
+  it("is rejected in the store's own transaction if a wrapper of its pool has routed that elsewhere", async () => {
+    const schema = postgres.schema();
+    const tenantPool = createPool(Object.assign(new URL(postgres.url), { pathname: tenant }).href);
+    await open(new PostgresEventStore(fromPg(tenantPool), { schema }));
+    let target = postgres.pool;
+    const sql = fromPg({ connect: () => target.connect() }, { pool: postgres.pool });
+    const store = new PostgresEventStore(sql, { schema });
+    const outbox = await open(store);
+    await store.transaction((tx) => outbox.add(tx, event));
+    target = tenantPool;
+    await expect(store.transaction((tx) => outbox.add(tx, event))).rejects.toThrow(`database "${tenant}"`);
+    expect(await outbox.stats(Date.now())).toMatchObject({ waiting: 1 });
+  });
+
   it('is rejected on another server with the same database name, unless the store has moved there too', async () => {
     const server = await startPostgres();
     cleanUpAfterTest(server.stop);
