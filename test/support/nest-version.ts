@@ -12,3 +12,5 @@ export const nestMajor = Number.parseInt(nestVersion, 10);
 
 /** They are missing in Nest 10 and 11.0. */
 export const hasProcessingHooks = 'setOnProcessingStartHook' in Server.prototype;
+export const isNestAtLeast = (version: string): boolean =>
+  nestVersion.localeCompare(version, 'en', { numeric: true }) >= 0;

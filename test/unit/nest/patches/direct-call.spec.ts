@@ -26,6 +26,7 @@ import { ServerStan, StanContext, StanEventPattern } from '../../../../lib/index
 import type { StanServerOptions } from '../../../../lib/index.js';
 import { settled } from '../../../support/fake-clock.js';
 import { FakeDriver } from '../../../support/fake-driver.js';
+import { isNestAtLeast } from '../../../support/nest-version.js';
 import { withDurableChoice } from '../../../support/stan-app.js';
 
 beforeEach(() => Logger.overrideLogger(false));
@@ -282,9 +283,13 @@ describe('a handler that', () => {
     });
   }
 
-  it('has no enhancers and returns no promise is acked synchronously', async () => {
+  it('has no enhancers and returns no promise is acked synchronously, unless Nest wraps its call', async () => {
     const { app, subscription } = await start(listener(() => undefined));
-    expect(subscription.deliver()?.acks).toBe(1);
+    const message = subscription.deliver()!;
+    // Nest 12.8 gives each message its own async scope, which a direct call would bypass.
+    expect(message.acks).toBe(isNestAtLeast('12.8') ? 0 : 1);
+    await settled();
+    expect(message.acks).toBe(1);
     await app.close();
   });
 

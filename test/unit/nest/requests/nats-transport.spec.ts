@@ -24,7 +24,7 @@ import { catchError, concat, EMPTY, from, interval, lastValueFrom, map, of, take
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
-import { nestMajor } from '../../../support/nest-version.js';
+import { isNestAtLeast, nestMajor } from '../../../support/nest-version.js';
 import { createResponder, internalError } from '../../../support/requests.js';
 import type { Respond } from '../../../support/requests.js';
 import { moduleOf } from '../../../support/stan-app.js';
@@ -172,7 +172,8 @@ const cases: Record<string, Case> = {
   'a filter that returns a 404': {
     ...throws(notFound),
     ...filter((error) => error),
-    ...failsWith('catch()', notFoundReply),
+    // Nest 12.8 ignores an error that a filter returns, on every transport.
+    ...(!isNestAtLeast('12.8') && failsWith('catch()', notFoundReply)),
   },
   'a filter that fails with the response': {
     ...throws(new BadRequestException(['no row'])),
