@@ -8,10 +8,6 @@ updates:
     groups:
       compatible:
         update-types: [minor, patch]
-    # The next major versions of several tools need a newer Node than this package does.
-    ignore:
-      - dependency-name: '*'
-        update-types: ['version-update:semver-major']
   - package-ecosystem: github-actions
     directories: [/, /.github/actions/setup]
     schedule: { interval: weekly }

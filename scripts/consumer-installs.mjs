@@ -51,7 +51,7 @@ export function writeApp(folder, { nest }, example) {
     private: true,
     type: isCommonJs ? 'commonjs' : 'module',
     dependencies,
-    devDependencies: { '@types/node': '20.19.43' },
+    devDependencies: { '@types/node': '26.6.13' },
   };
   const compilerOptions = {
     target: 'ES2023',
@@ -88,4 +88,4 @@ export function addPackage({ nest, manager, source }, { folder, tarball }) {
   return [['npx', ['--yes', `pnpm@${pnpmVersion}`, 'add', '--prefer-offline', wanted], 900]];
 }
 
-const pnpmVersion = '12.29.0';
+const pnpmVersion = '12.31.0';

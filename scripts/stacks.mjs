@@ -1,10 +1,10 @@
 // The stacks that `.ci/long` tests, oldest first. `npm run docs:options` writes them to the support page.
 // A partial version means its newest release. The NATS servers are built with Go, and the other programs are from conda-forge.
 export const stacks = {
-  oldest: { node: '20', nest: '9.4.3', nats: '2.10.29', stan: '0.17.0', postgres: '13', mongodb: '6' },
-  common: { node: '22', nest: '10.4', nats: '2.11.17', stan: '0.24.6', postgres: '16', mongodb: '7' },
-  recent: { node: '24', nest: '11', nats: '2.12.7', stan: '0.25.6', postgres: '17', mongodb: '8' },
-  newest: { node: '26', nest: '12', nats: '2.15.3', stan: '0.25.6', postgres: '18', mongodb: '8', npm: '12' },
+  oldest: { nest: '9.4.3', nats: '2.10.29', stan: '0.17.0', postgres: '13', mongodb: '6' },
+  common: { nest: '10.4', nats: '2.11.17', stan: '0.24.6', postgres: '16', mongodb: '7' },
+  recent: { nest: '11', nats: '2.12.7', stan: '0.25.6', postgres: '17', mongodb: '8' },
+  newest: { nest: '12', nats: '2.15.3', stan: '0.25.6', postgres: '18', mongodb: '8', npm: '12' },
 };
 
 /** What `npm run server:install` installs, and so what the gate tests. */

@@ -70,9 +70,6 @@ const oldestLibraries = {
   mongoose: '7.8.0',
 };
 
-/** The newest releases of some packages do not run on the oldest Node. */
-const onNewestNode = { programs: { node: stacks.newest.node } };
-
 export const versionSets = {
   ...Object.fromEntries(Object.entries(stacks).map(([name, stack]) => [`stack-${name}`, createStackSet(stack)])),
   'nest-10': createNestSet(stacks.common.nest),
@@ -83,13 +80,10 @@ export const versionSets = {
   'peers-nest-11': createNestSet('11.0.0'),
   // Each range names its oldest version first.
   'peers-oldest': createPeerSet((range) => /[\d.]+/.exec(range)[0]),
-  'peers-newest': { ...createPeerSet((range) => range), ...onNewestNode },
+  'peers-newest': createPeerSet((range) => range),
 
   'libraries-oldest': createLibrarySet(oldestLibraries),
-  'libraries-newest': {
-    ...createLibrarySet(assignVersions(Object.keys(oldestLibraries), () => 'latest')),
-    ...onNewestNode,
-  },
+  'libraries-newest': createLibrarySet(assignVersions(Object.keys(oldestLibraries), () => 'latest')),
   'libraries-oldest-pg': createLibrarySet({ pg: '8.11.0' }, '-t', 'with pg'),
   // It alone has the driver whose `timeoutMS` covers a whole transaction.
   'libraries-oldest-mongoose-8': createLibrarySet({ mongoose: '8.5.1' }, '-t', 'mongoose'),

@@ -53,8 +53,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     deepEqual(await recordMany(store, `${consumer}-other`, ids), ids.toSorted(), advice);
   },
   'does not commit a statement that is sent after the rollback': async (store, consumer) => {
-    let onRolledBack = (): void => undefined;
-    const rolledBack = new Promise<void>((resolve) => (onRolledBack = resolve));
+    const { promise: rolledBack, resolve: onRolledBack } = Promise.withResolvers<void>();
     const branches: Promise<unknown>[] = [];
     await rejects(
       store.transaction(async (tx) => {

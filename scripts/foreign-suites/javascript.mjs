@@ -22,7 +22,7 @@ export const javascriptSuite = {
     const report = join(folder, 'report.json');
     rmSync(report, { force: true });
     const args = ['--timeout', '10000', '--exit', '--reporter', 'json', '--reporter-option', `output=${report}`];
-    if (only) args.push('--grep', only.map((title) => title.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')).join('|'));
+    if (only) args.push('--grep', only.map((title) => RegExp.escape(title)).join('|'));
     const mocha = join(folder, 'node_modules', '.bin', 'mocha');
     run(mocha, args, { cwd: folder, env: { ...env, NODE_ENV: 'test' }, mayFail: true, log });
     const { passes, failures, pending } = JSON.parse(readFileSync(report, 'utf8'));

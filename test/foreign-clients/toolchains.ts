@@ -40,7 +40,7 @@ export const goClient: ForeignClient = {
 
 const goReaderBinary = join(cache, onWindows ? 'go-jetstream.exe' : 'go-jetstream');
 
-/** A Go service (nats.go 1.31.0) that reads from an existing JetStream consumer. */
+/** A Go service (nats.go 1.56.0) that reads from an existing JetStream consumer. */
 export const goReader = {
   isAvailable: goClient.isAvailable,
   prepare: async (): Promise<void> => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /** `MODEL_MINUTES=5` runs each model for five minutes. */
 const minutes = Number(process.env['MODEL_MINUTES'] ?? 0);

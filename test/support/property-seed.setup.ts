@@ -1,5 +1,5 @@
 // Property tests use a fixed seed, so that a commit passes or fails the same way on every run. `TEST_SEEDS=17` picks another.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { getSeeds } from './scope.js';
 
 fc.configureGlobal({ seed: getSeeds()[0] });

@@ -3,7 +3,7 @@ import dns from 'node:dns';
 import { Socket } from 'node:net';
 import { inspect } from 'node:util';
 import { Logger } from '@nestjs/common';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MongoClient } from 'mongodb';
 import { ClientStan, ServerStan, StanMonitoring } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';

@@ -1,14 +1,10 @@
 name: Set up
 description: Node, plus Go and micromamba, with which `npm run server:install` gets the NATS servers and mongod.
-inputs:
-  node-version:
-    description: The version of Node.
-    default: 20.20.2
 runs:
   using: composite
   steps:
     - uses: actions/setup-node@v6
-      with: { node-version: '${{ inputs.node-version }}', cache: npm }
+      with: { node-version: 26, cache: npm }
     - uses: actions/setup-go@v6
       with: { go-version: stable }
     - uses: mamba-org/setup-micromamba@v3

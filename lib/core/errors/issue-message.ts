@@ -1,5 +1,5 @@
 /**
- * The message of a validator's issue. The default messages of valibot, arktype and zod 3's enums quote the rejected value, so
+ * The message of a validator's issue. The default messages of valibot, arktype 2 and zod 3's enums quote the rejected value, so
  * they are composed anew from the expectation. A message that the app has written stays.
  */
 export function getIssueMessage(issue: { readonly message: string }): string {

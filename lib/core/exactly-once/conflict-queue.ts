@@ -29,8 +29,8 @@ export class ConflictQueue {
    */
   async enter(maxMs: number): Promise<() => void> {
     const ahead = this.tail;
-    let onLeft: () => void;
-    const left = (this.tail = new Promise<void>((resolve) => (onLeft = resolve)));
+    const { promise: left, resolve: onLeft } = Promise.withResolvers<void>();
+    this.tail = left;
     await ahead;
     const leave = (): void => {
       cancel();

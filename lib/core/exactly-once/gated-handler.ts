@@ -250,8 +250,7 @@ export class EarlyEvents {
    */
   async untilApplied(entity: EntityVersion, ms: number): Promise<void> {
     const key = toEntityKey(entity);
-    let wake: () => void = () => undefined;
-    const woken = new Promise<void>((resolve) => (wake = resolve));
+    const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
     const waiters = this.waiting.get(key) ?? new Set();
     this.waiting.set(key, waiters.add(wake));
     const cancel = this.clock.after(ms, wake);

@@ -89,9 +89,9 @@ export type ObservedDelivery = (DeliveryEvent | ParkingEvent) & { readonly clien
  */
 export type ObservedConnection = DriverEvent & { readonly clientId: string };
 
-export const publishChannel: TracingChannel<unknown, PublishAttributes> = tracingChannel(stanChannels.publish);
+export const publishChannel: TracingChannel<PublishAttributes> = tracingChannel(stanChannels.publish);
 
-export const handleChannel: TracingChannel<unknown, HandleAttributes> = tracingChannel(stanChannels.handle);
+export const handleChannel: TracingChannel<HandleAttributes> = tracingChannel(stanChannels.handle);
 const deliveryChannel = channel(stanChannels.delivery);
 const connectionChannel = channel(stanChannels.connection);
 

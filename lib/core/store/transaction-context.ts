@@ -1,9 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-/**
- * Set within a transaction of the Postgres store, and within a handler of the MongoDB store. It serves several purposes, since
- * before Node 24 each `AsyncLocalStorage` slows down every promise of the process.
- */
+/** Set within a transaction of the Postgres store, and within a handler of the MongoDB store. */
 export const storeContext = new AsyncLocalStorage<StoreScope | undefined>();
 
 interface StoreScope {

@@ -3,7 +3,6 @@ import { setMaxListeners } from 'node:events';
 /** Turns off Node's warning of a leak, which it gives from a signal's eleventh listener on. */
 export function allowManyListeners(signal: AbortSignal): void {
   try {
-    // Not 0: undici's fetch calls getMaxListeners(), which throws for that limit on Node 20 and 22.12.
     setMaxListeners(Infinity, signal);
   } catch {
     // The signal of jsdom is not Node's, and has no limit.

@@ -162,8 +162,7 @@ export class StanDriver implements Driver {
   /** STAN does not report that a channel is empty, so only silence shows it. */
   async readLast(subject: string, emptyAfterMs: number): Promise<LastEvent | undefined> {
     let last = undefined as LastEvent | undefined;
-    let stopWaiting: () => void;
-    const waiting = new Promise<void>((resolve) => (stopWaiting = resolve));
+    const { promise: waiting, resolve: stopWaiting } = Promise.withResolvers<void>();
     const request = createProbeRequest(subject, 'lastReceived');
     const subscription = await this.subscribe(request, ({ timestampNs, headerText, data }) => {
       last = { timestampNs, headerText, data };

@@ -148,8 +148,7 @@ async function consumerProblems(
 ): Promise<string[]> {
   const max = getUsage(account, replicas)?.limits.max_consumers ?? -1;
   if (max <= 0) return [];
-  const byStream = new Map<string, ConsumerScope[]>();
-  for (const consumer of consumers) byStream.set(consumer.stream, [...(byStream.get(consumer.stream) ?? []), consumer]);
+  const byStream = Map.groupBy(consumers, ({ stream }) => stream);
   const problems = await inParallel([...byStream], lookupConcurrency, async ([stream, wanted]) => {
     const count = (await countConsumers(jetstream, stream, wanted)) + 1;
     if (count <= max) return [];

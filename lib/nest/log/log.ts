@@ -1,7 +1,6 @@
 import { ConsoleLogger, Logger } from '@nestjs/common';
 import type { LoggerService } from '@nestjs/common';
-// Node 18 lacks `styleText`, and a named import would fail before the warning about its version.
-import util, { inspect } from 'node:util';
+import { inspect, styleText } from 'node:util';
 
 import { describeError, ignoreRejection } from '../../core/errors/describe.js';
 import { printable, printableStack } from '../../core/errors/printable.js';
@@ -228,7 +227,7 @@ class LogLine {
   }
 
   [inspect.custom](_depth: number, options: { readonly colors?: boolean }): string {
-    return options.colors === true ? util.styleText(colors[this.#level], this.message) : this.message;
+    return options.colors === true ? styleText(colors[this.#level], this.message) : this.message;
   }
 }
 

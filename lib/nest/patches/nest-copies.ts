@@ -36,7 +36,7 @@ function load(path: string): NestCopy | undefined {
   try {
     return createRequire(path)(path) as NestCopy;
   } catch {
-    // Node 22 before 22.12 cannot load Nest 12 this way. The server warns when it starts.
+    // The caller's loader may be unable to require() Nest 12, which is ESM. The server warns when it starts.
     return undefined;
   }
 }

@@ -71,8 +71,7 @@ export class ControlChannel {
 
   /** Every instance has its own subscription, which starts at the last event. */
   async open(onChange: (paused: readonly StanPause[]) => void): Promise<void> {
-    let found: () => void;
-    const first = new Promise<void>((resolve) => (found = resolve));
+    const { promise: first, resolve: found } = Promise.withResolvers<void>();
     const restored = this.whenRestored();
     const request: DriverSubscriptionRequest = {
       subject: this.subject,

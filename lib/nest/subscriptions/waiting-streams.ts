@@ -26,11 +26,8 @@ export class WaitingStreams {
   /** `backoffMs` works without the stream, whereas `perKey` and `perSecond` fail the start. */
   async open(handlers: readonly SubscribableHandler[]): Promise<void> {
     const { driver, events } = this.context;
-    const byService = new Map<string, SubscribableHandler[]>();
-    for (const handler of handlers.filter((one) => needsStream(one) || one.options.backoffMs !== undefined)) {
-      const service = this.getService(handler);
-      byService.set(service, [...(byService.get(service) ?? []), handler]);
-    }
+    const waiting = handlers.filter((handler) => needsStream(handler) || handler.options.backoffMs !== undefined);
+    const byService = Map.groupBy(waiting, (handler) => this.getService(handler));
     for (const [service, users] of byService) {
       const stream = driver.getWaitingStream?.(service);
       if (stream === undefined) return;

@@ -46,7 +46,7 @@ export class SupervisorLink {
   /** An open IPC channel would keep the process alive after everything else has been closed. */
   close(): void {
     this.stop = () => Promise.resolve();
-    if (process.connected) process.disconnect();
+    if (process.connected) process.disconnect?.();
   }
 
   private setFaults(faults: Faults): void {

@@ -13,12 +13,12 @@ try {
   process.once('disconnect', () => void stop());
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => void stop());
   void server.exited.then(() => {
-    if (process.connected) process.disconnect();
+    if (process.connected) process.disconnect?.();
   });
   if (process.connected) process.send?.({ type: 'ready', url: server.url });
   else void stop();
 } catch (error) {
   process.exitCode = 1;
   process.send?.({ type: 'failed', message: error instanceof Error ? error.message : String(error) });
-  if (process.connected) process.disconnect();
+  if (process.connected) process.disconnect?.();
 }

@@ -1,15 +1,19 @@
 module foreign-client
 
-go 1.21
+go 1.27.0
 
 require (
-	github.com/nats-io/nats.go v1.22.1
+	github.com/nats-io/nats.go v1.56.0
 	github.com/nats-io/stan.go v0.10.4
 )
 
 require (
 	github.com/gogo/protobuf v1.3.2 // indirect
-	github.com/nats-io/nkeys v0.3.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
+	github.com/nats-io/nats-server/v2 v2.15.4 // indirect
+	github.com/nats-io/nats-streaming-server v0.25.6 // indirect
+	github.com/nats-io/nkeys v1.0.0 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
-	golang.org/x/crypto v0.5.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )

@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { Ajv } from 'ajv';
 import { Type } from 'class-transformer';
 import * as v from 'class-validator';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { defineEvents, firstVersion, StanModule } from 'nestjs-stan';
 import { createAsyncApiDocument, findBreakingChanges } from 'nestjs-stan/asyncapi';
 import { describe, expect, it } from 'vitest';

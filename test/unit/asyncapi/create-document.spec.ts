@@ -8,7 +8,7 @@ import { EventPattern, Payload, Transport } from '@nestjs/microservices';
 import { Ajv } from 'ajv';
 import { Type } from 'class-transformer';
 import { IsNumber, IsOptional, IsString, IsUUID, Min, ValidateNested } from 'class-validator';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   defineEvents,
   durableQueue,

@@ -31,8 +31,8 @@ describe('the supported versions', () => {
     expect(/[\d.]+/.exec(pkg.peerDependencies[name])![0]).toBe(oldest);
   });
 
-  it('have a stack for the oldest Node of the engines', () => {
-    expect(stacks.oldest.node).toBe(toMajor(pkg.engines.node));
+  it('begin at the Node on which CI runs', () => {
+    expect(read('.github/actions/setup/action.yml')).toContain(`node-version: ${toMajor(pkg.engines.node)},`);
   });
 
   it('name the compilers of the test apps', () => {

@@ -1,5 +1,5 @@
 // @module-tag slow
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
 import type { StartAt, StanSubscriptionOptions } from '../../../lib/core/options/subscription.js';

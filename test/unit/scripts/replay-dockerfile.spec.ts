@@ -4,7 +4,7 @@ import { createContextFilter, replayDockerfile } from '../../../scripts/replay-d
 describe('scripts/replay-dockerfile.mjs', () => {
   it.each([
     'ADD app.tgz .',
-    'FROM node:22-alpine',
+    'FROM node:26-alpine',
     'COPY --chown=node . .',
     'RUN --mount=type=cache,target=.npm npm ci',
     'RUN npm ci \\',

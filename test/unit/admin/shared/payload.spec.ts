@@ -1,5 +1,5 @@
 // @module-tag slow
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { parseExactly, stringifyExactly } from '../../../../lib/admin/shared/exact-json.js';

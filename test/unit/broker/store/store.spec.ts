@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { LmdbStore } from '../../../../lib/broker/store/lmdb/lmdb-store.js';
 import { MemoryStore } from '../../../../lib/broker/store/memory-store.js';

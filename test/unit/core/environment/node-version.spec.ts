@@ -14,17 +14,17 @@ function useNode(value: string): void {
 }
 
 it.each([
-  ['18.20.5', ServerStan],
-  ['20.18.3', ClientStan],
+  ['20.20.2', ServerStan],
+  ['25.9.0', ClientStan],
 ])('one warning names Node %s and the oldest supported version', async (version, Transport) => {
   useNode(version);
   const warn = vi.spyOn(Logger.prototype, 'warn').mockReturnValue();
   cleanUpAfterTest(() => warn.mockRestore());
   for (const clientId of ['first', 'second']) await new Transport({ clusterId: 'shop', clientId }).close();
-  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(`${oldest.replace(/\.0$/, '')} .*${version}`));
+  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(`${oldest.replace(/\.0\.0$/, '')} .*${version}`));
 });
 
-it.each([oldest, '22.0.0'])('Node %s causes no warning', (version) => {
+it.each([oldest, '28.0.0'])('Node %s causes no warning', (version) => {
   useNode(version);
   const warn = vi.fn();
   warnOfOldNode(warn);

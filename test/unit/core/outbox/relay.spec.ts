@@ -1,6 +1,6 @@
 // @module-tag slow
 import { AsyncLocalStorage } from 'node:async_hooks';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PayloadTooLargeError, PublishBufferFullError, PublishTimeoutError, StanClosedError } from 'nestjs-stan';
 import type { OutboxRefusal, OutboxRound, OutboxStats, OutboxStore, StoredOutboxEvent } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';

@@ -14,7 +14,7 @@ import {
   ValidateNested,
   ValidatorConstraint,
 } from 'class-validator';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { declareEvents, defineEvents, EventContract, firstVersion, payload } from 'nestjs-stan';
 import type { PayloadSchema } from 'nestjs-stan';
 import * as v from 'valibot';

@@ -1,5 +1,5 @@
 // @module-tag slow
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { PublishRefusedError } from '../../../../lib/core/errors/publish.js';
 import { SessionLostError } from '../../../../lib/core/errors/connection.js';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { decodeHeaders, encodeHeaders } from '../../../../lib/core/payload/headers.js';
 import { toHeaderLines, toHeaderText } from '../../../../lib/drivers/jetstream/nats-headers.js';

@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module';
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { MsgProto } from '../../../../lib/drivers/stan/msg-proto.js';

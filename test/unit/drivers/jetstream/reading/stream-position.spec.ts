@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
 import { AckSubject } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
