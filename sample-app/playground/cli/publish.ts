@@ -36,6 +36,9 @@ async function publish([title = '', price = '']: readonly string[]): Promise<voi
 
 async function publishWhatIsTyped(): Promise<void> {
   const terminal = createInterface({ input: process.stdin, output: process.stdout, prompt: 'title and price> ' });
+  // Piped input ends before its lines are published, and `prompt()` throws from then on.
+  let isOpen = true as boolean;
+  terminal.once('close', () => (isOpen = false));
   terminal.prompt();
   for await (const line of terminal) {
     const words = line.trim().split(/\s+/);
@@ -43,7 +46,7 @@ async function publishWhatIsTyped(): Promise<void> {
     await publish([words.join(' '), price]).catch((error: unknown) =>
       console.error(error instanceof Error ? error.message : error),
     );
-    terminal.prompt();
+    if (isOpen) terminal.prompt();
   }
 }
 
