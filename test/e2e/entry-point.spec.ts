@@ -1,12 +1,12 @@
 // @module-tag slow
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { rolldown } from 'rolldown';
 import { describe, expect, it } from 'vitest';
+import webpack from 'webpack';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 
 const project = join(import.meta.dirname, '../..');
@@ -90,8 +90,6 @@ describe('an app bundled into one file, without node_modules', () => {
 
   /** The bundler of `nest build --webpack`. */
   async function bundleWithWebpack(entry: string, file: string) {
-    const requireHere = createRequire(import.meta.url);
-    const webpack = createRequire(requireHere.resolve('@nestjs/cli/package.json'))('webpack');
     const compiler = webpack({
       mode: 'none',
       target: 'node',

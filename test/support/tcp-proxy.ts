@@ -176,7 +176,7 @@ class Link {
     from.setNoDelay(true);
     from.on('error', () => to.destroy());
     from.on('close', () => to.destroy());
-    from.on('data', (chunk) => {
+    from.on('data', (chunk: Buffer) => {
       if (network.swallows[direction]) {
         this.hasLostBytes = true;
         return;
