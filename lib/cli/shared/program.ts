@@ -39,9 +39,10 @@ export function createProgram(name: string, description: string, io: CliIo): Com
     });
 }
 
-/** Commander quotes the offending argument. That of an unknown option may be anything, so it is always hidden. */
+/** Commander quotes the offending argument. An excess one, or that of an unknown option, may be anything, so it is always hidden. */
 function redactUsageError(text: string): string {
   return text
+    .replace(/^(error: too many arguments.*? but got \d+): .*/s, '$1.\n')
     .replace(/(unknown option '[^=']*=).*'/s, "$1***'")
     .replace(
       /(?<=(?:argument|value|unknown option|unknown command) ').*(?=' is invalid|'(?:\n\(Did you mean.*)?\n$)/s,
