@@ -14,7 +14,8 @@ interface VendorClient extends NatsConnection {
 
 /** The vendor exports no class, so its prototype is taken from a client that is closed before it has connected. */
 function vendorPrototype(): object {
-  const { connect } = createRequire(import.meta.url)('nats') as { connect: (options: object) => VendorClient };
+  const requireInVendor = createRequire(createRequire(import.meta.url).resolve('node-nats-streaming'));
+  const { connect } = requireInVendor('nats') as { connect: (options: object) => VendorClient };
   const client = connect({ url: 'nats://127.0.0.1:1', reconnect: false });
   client.on('error', () => undefined);
   client.close();
