@@ -67,8 +67,11 @@ contract(
         mayBeStored: false,
       });
       proxy.restore();
-      await eventually(() => client.emitAsync(subject, 2), { what: 'a publish' });
-      expect(await storedIds(subject)).toEqual([2]);
+      // An attempt that times out on a slow machine may still be stored, so each has its own id.
+      let last = 1;
+      await eventually(() => client.emitAsync(subject, (last += 1)), { what: 'a publish' });
+      const stored = await storedIds(subject);
+      expect(stored.filter((id) => id === 1 || id === last)).toEqual([last]);
     });
 
     it('F45 reports that an event may be stored if it was sent but not acked', async () => {
