@@ -42,6 +42,8 @@ export default tseslint.config(
       '@typescript-eslint/no-extraneous-class': ['error', { allowWithDecorator: true }],
       '@typescript-eslint/no-unnecessary-type-parameters': 'off',
       '@typescript-eslint/no-unnecessary-type-arguments': 'off',
+      // The source states its types, also where TypeScript could infer them.
+      '@typescript-eslint/no-unnecessary-type-annotations': 'off',
       '@typescript-eslint/require-await': 'off',
       // The project has no enums, and this rule takes a tenth of the lint time.
       '@typescript-eslint/no-unsafe-enum-assignment': 'off',

@@ -84,7 +84,7 @@ class Inclusion {
     if (Array.isArray(narrow['allOf'])) return this.compare(this.merged(narrow), wide, path);
     if (Array.isArray(wide['allOf']))
       return [...(wide['allOf'] as JsonSchema[]), without(wide, 'allOf')].flatMap((part) =>
-        this.check(narrow as JsonSchema, part, path),
+        this.check(narrow, part, path),
       );
     if (Array.isArray(narrow['type']) && narrow['type'].length > 1)
       return narrow['type'].flatMap((type: unknown) => this.compare({ ...narrow, type }, wide, path));
@@ -111,7 +111,7 @@ class Inclusion {
 
   private anyOf(narrow: Keywords, wide: Keywords, key: string, path: string): InclusionProblem[] {
     const own = this.check(narrow, without(wide, key), path);
-    const branches = (wide[key] as JsonSchema[]).map((branch) => this.check(narrow as JsonSchema, branch, path));
+    const branches = (wide[key] as JsonSchema[]).map((branch) => this.check(narrow, branch, path));
     if (branches.some(({ length }) => length === 0)) return own;
     const nearest = branches.reduce((best, one) => (one.length < best.length ? one : best), branches[0] ?? []);
     return [...own, ...(nearest.length > 0 ? nearest : [{ path, reason: 'matches none of the alternatives' }])];

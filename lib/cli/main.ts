@@ -1,7 +1,6 @@
 #!/usr/bin/env node
 import { setTimeout } from 'node:timers/promises';
-import { warnOfOldNode } from '../core/environment/node-version.js';
-import { interruptedBy, printMessage, processIo, receivedSignal, stopSignals } from './shared/cli-io.js';
+import { interruptedBy, processIo, receivedSignal, stopSignals } from './shared/cli-io.js';
 import { runCli } from './run-cli.js';
 
 // Writes fail with EPIPE after `| head` ends, and with EIO after the terminal closes. Neither may crash a running replay.
@@ -10,7 +9,6 @@ for (const stream of [process.stdout, process.stderr])
     if (error.code !== 'EPIPE' && !(error.code === 'EIO' && stream.isTTY)) throw error;
   });
 
-warnOfOldNode((text) => printMessage(processIo.stderr, `warning: ${text}`));
 const exitCode = await runCli(process.argv.slice(2), processIo);
 // Flush output that is still buffered for a pipe.
 await Promise.all([process.stdout, process.stderr].map(untilWritten));

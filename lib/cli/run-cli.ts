@@ -1,5 +1,6 @@
 import { nearestName } from '../core/errors/nearest-name.js';
-import { InvalidOptionError } from '../core/errors/options.js';
+import { assertSupportedNode } from '../core/environment/node-version.js';
+import { InvalidOptionError, UnsupportedNodeError } from '../core/errors/options.js';
 import { redactSecrets } from '../core/errors/redact.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printLine, printMessage, readVersion } from './shared/cli-io.js';
@@ -10,10 +11,11 @@ export async function runCli(words: readonly string[], io: CliIo): Promise<numbe
   const [name, ...argv] = words.filter((word) => word !== '\r').map((word) => word.replace(/\r$/, ''));
   const command = commands.find((one) => one.name === name);
   try {
+    assertSupportedNode();
     if (command !== undefined) return await command.run(argv, io);
   } catch (error) {
     // A command reads the environment while it declares its flags, before its own error handling begins.
-    if (!(error instanceof InvalidOptionError)) throw error;
+    if (!(error instanceof InvalidOptionError || error instanceof UnsupportedNodeError)) throw error;
     printMessage(io.stderr, `error: ${error.message}`);
     return usageError;
   }

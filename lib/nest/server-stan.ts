@@ -3,7 +3,7 @@ import type { CustomTransportStrategy, MessageHandler, Transport } from '@nestjs
 import type { Observable } from 'rxjs';
 
 import type { Driver, StanStatus } from '../core/driver/driver.js';
-import { warnOfOldNode } from '../core/environment/node-version.js';
+import { assertSupportedNode } from '../core/environment/node-version.js';
 import { NotConnectedError } from '../core/errors/connection.js';
 import { describeConnection } from '../core/errors/redact.js';
 import type { ResolvedConnectionOptions } from '../core/options/connection.js';
@@ -54,7 +54,7 @@ export class ServerStan extends NestServer<StanServerEvents, StanStatus> impleme
   constructor(options: StanServerOptions, makeDriver?: (options: ResolvedConnectionOptions, clock: Clock) => Driver) {
     super();
     addStatusSubject(this);
-    warnOfOldNode((text) => this.logger.warn(text));
+    assertSupportedNode();
     const resolved = resolveServerOptions(options, stanOptionNames);
     this.serverEvents = new ServerEvents(
       resolved,

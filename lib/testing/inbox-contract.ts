@@ -53,7 +53,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
     deepEqual(await recordMany(store, `${consumer}-other`, ids), ids.toSorted(), advice);
   },
   'does not commit a statement that is sent after the rollback': async (store, consumer) => {
-    const { promise: rolledBack, resolve: onRolledBack } = Promise.withResolvers<void>();
+    const { promise: rolledBack, resolve: onRolledBack }: PromiseWithResolvers<void> = Promise.withResolvers();
     const branches: Promise<unknown>[] = [];
     await rejects(
       store.transaction(async (tx) => {

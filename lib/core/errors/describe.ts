@@ -1,5 +1,4 @@
 import { types } from 'node:util';
-import { isNativeError } from 'node:util/types';
 import { errorDetail } from './exception-detail.js';
 import { redactSecrets } from './redact.js';
 
@@ -36,7 +35,7 @@ export function shortDescription({ name, message }: ErrorDescription): ErrorDesc
 /** Like `instanceof Error`, but also true for errors from another realm (a vm, Jest). Never throws. */
 export function isError(error: unknown): error is Error {
   try {
-    return error instanceof Error || isNativeError(error);
+    return error instanceof Error || Error.isError(error);
   } catch {
     // A proxy that was revoked.
     return false;

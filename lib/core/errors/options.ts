@@ -212,6 +212,18 @@ export class IncompatibleDependencyError extends StanError implements Incompatib
 }
 
 /**
+ * A server, a client or a command was started on a Node that is too old.
+ * @publicApi
+ */
+export class UnsupportedNodeError extends StanError {
+  readonly code = 'STAN_UNSUPPORTED_NODE';
+
+  constructor(version: string, minMajor: number, options?: ErrorOptions) {
+    super(`nestjs-stan needs Node ${minMajor} or later, but this is Node ${version}; update Node`, options);
+  }
+}
+
+/**
  * The app has loaded two copies of this package, and needs a provider of one from the `StanModule` of the other.
  * @publicApi
  */

@@ -29,7 +29,7 @@ export class ConflictQueue {
    */
   async enter(maxMs: number): Promise<() => void> {
     const ahead = this.tail;
-    const { promise: left, resolve: onLeft } = Promise.withResolvers<void>();
+    const { promise: left, resolve: onLeft }: PromiseWithResolvers<void> = Promise.withResolvers();
     this.tail = left;
     await ahead;
     const leave = (): void => {

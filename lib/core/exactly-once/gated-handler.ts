@@ -250,7 +250,7 @@ export class EarlyEvents {
    */
   async untilApplied(entity: EntityVersion, ms: number): Promise<void> {
     const key = toEntityKey(entity);
-    const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
+    const { promise: woken, resolve: wake }: PromiseWithResolvers<void> = Promise.withResolvers();
     const waiters = this.waiting.get(key) ?? new Set();
     this.waiting.set(key, waiters.add(wake));
     const cancel = this.clock.after(ms, wake);

@@ -22,7 +22,7 @@ export class CancelOrder {
   /** Registers the publish of a delayed event. Returns the outcome to settle in place of `outcome`. */
   track(subject: string, id: string, outcome: Outcome): Outcome {
     const key = toScheduleKey(subject, id);
-    const { promise: settled, resolve: onSettled } = Promise.withResolvers<void>();
+    const { promise: settled, resolve: onSettled }: PromiseWithResolvers<void> = Promise.withResolvers();
     setLatest(this.calls, key, this.calls.get(key)?.then(() => settled) ?? settled);
     return {
       settle: (error, receipt) => {

@@ -162,7 +162,7 @@ export class StanDriver implements Driver {
   /** STAN does not report that a channel is empty, so only silence shows it. */
   async readLast(subject: string, emptyAfterMs: number): Promise<LastEvent | undefined> {
     let last = undefined as LastEvent | undefined;
-    const { promise: waiting, resolve: stopWaiting } = Promise.withResolvers<void>();
+    const { promise: waiting, resolve: stopWaiting }: PromiseWithResolvers<void> = Promise.withResolvers();
     const request = createProbeRequest(subject, 'lastReceived');
     const subscription = await this.subscribe(request, ({ timestampNs, headerText, data }) => {
       last = { timestampNs, headerText, data };

@@ -81,7 +81,7 @@ export function onHttpListening(host: HttpAdapterHost, listener: () => void): vo
   }
   // The server's event alone is not enough: supertest also opens a port, for an app that is not meant to be started.
   patchMethod<(this: HttpAdapter, ...args: unknown[]) => unknown>(
-    httpAdapter ?? undefined,
+    httpAdapter,
     'listen',
     (listen) =>
       function (...args) {

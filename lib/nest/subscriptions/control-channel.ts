@@ -71,7 +71,7 @@ export class ControlChannel {
 
   /** Every instance has its own subscription, which starts at the last event. */
   async open(onChange: (paused: readonly StanPause[]) => void): Promise<void> {
-    const { promise: first, resolve: found } = Promise.withResolvers<void>();
+    const { promise: first, resolve: found }: PromiseWithResolvers<void> = Promise.withResolvers();
     const restored = this.whenRestored();
     const request: DriverSubscriptionRequest = {
       subject: this.subject,

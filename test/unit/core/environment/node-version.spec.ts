@@ -1,11 +1,12 @@
-import { Logger } from '@nestjs/common';
 import { ClientStan, ServerStan } from 'nestjs-stan';
-import { expect, it, vi } from 'vitest';
-import { warnOfOldNode } from '../../../../lib/core/environment/node-version.js';
+import { expect, it } from 'vitest';
+import { runCli } from '../../../../lib/cli/run-cli.js';
 import pkg from '../../../../package.json' with { type: 'json' };
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 
 const oldest = pkg.engines.node.replace('>=', '');
+const options = { clusterId: 'shop', clientId: 'orders' };
+const needs = (version: string) => `needs Node ${Number.parseInt(oldest, 10)} or later, but this is Node ${version}`;
 
 function useNode(value: string): void {
   const real = process.versions.node;
@@ -14,19 +15,24 @@ function useNode(value: string): void {
 }
 
 it.each([
-  ['20.20.2', ServerStan],
-  ['25.9.0', ClientStan],
-])('one warning names Node %s and the oldest supported version', async (version, Transport) => {
+  ['server', '20.20.2', ServerStan],
+  ['client', '25.9.0', ClientStan],
+])('a %s cannot be created on Node %s', (_name, version, Transport) => {
   useNode(version);
-  const warn = vi.spyOn(Logger.prototype, 'warn').mockReturnValue();
-  cleanUpAfterTest(() => warn.mockRestore());
-  for (const clientId of ['first', 'second']) await new Transport({ clusterId: 'shop', clientId }).close();
-  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(`${oldest.replace(/\.0\.0$/, '')} .*${version}`));
+  expect(() => new Transport(options)).toThrow(
+    expect.objectContaining({ code: 'STAN_UNSUPPORTED_NODE', message: expect.stringContaining(needs(version)) }),
+  );
 });
 
-it.each([oldest, '28.0.0'])('Node %s causes no warning', (version) => {
+it('a command does not run on Node 24', async () => {
+  useNode('24.21.0');
+  let printed = '';
+  const stream = { write: (text: string) => (printed += text) };
+  expect(await runCli(['channels', '--help'], { stdout: stream, stderr: stream, env: {} } as never)).toBe(2);
+  expect(printed).toBe(`error: nestjs-stan ${needs('24.21.0')}; update Node\n`);
+});
+
+it.each([oldest, '28.0.0'])('a client can be created on Node %s', async (version) => {
   useNode(version);
-  const warn = vi.fn();
-  warnOfOldNode(warn);
-  expect(warn).not.toHaveBeenCalled();
+  await expect(new ClientStan(options).close()).resolves.toBeUndefined();
 });

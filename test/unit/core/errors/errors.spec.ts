@@ -208,6 +208,11 @@ const table: Partial<Record<base.StanErrorCode, Row>> = {
     retryable: false,
     says: ['two copies of nestjs-stan', 'file:///a/main.js and file:///b/main.js', 'the same version'],
   },
+  STAN_UNSUPPORTED_NODE: {
+    error: new errors.UnsupportedNodeError('24.21.0', 26, { cause }),
+    retryable: false,
+    says: ['Node 26 or later', 'Node 24.21.0', 'update Node'],
+  },
   STAN_INCOMPATIBLE_DEPENDENCY: {
     error: new errors.IncompatibleDependencyError(
       {
