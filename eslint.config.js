@@ -166,7 +166,7 @@ export default tseslint.config(
       '@typescript-eslint/unbound-method': 'off',
       // Tests need no type annotations, and `npm run typecheck` leaves them out.
       ...Object.fromEntries(
-        ['argument', 'assignment', 'call', 'member-access', 'return'].map((use) => [
+        ['argument', 'assignment', 'call', 'in', 'member-access', 'never', 'return'].map((use) => [
           `@typescript-eslint/no-unsafe-${use}`,
           'off',
         ]),

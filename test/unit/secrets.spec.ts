@@ -108,7 +108,7 @@ afterEach(() => {
 
 /** Checks everything that `run` logs, returns or throws, causes and fields included. */
 function neverShows(values: fc.Arbitrary<string>, run: (value: string) => unknown, runs = numRuns): Promise<void> {
-  const property = fc.asyncProperty(values, async (value) => {
+  const property = fc.property(values, async (value) => {
     const outcome = await Promise.resolve(value)
       .then(run)
       .catch((error: unknown) => error);

@@ -74,7 +74,7 @@ describe("a contract's document", () => {
   it.for(Object.keys(validators))('accepts what a class with %s accepts', async (name) => {
     const [declared, ...decorators] = validators[name]!;
     let accepted = 0;
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.constantFrom(...Object.keys(modifiers)),
       fc.boolean(),
       fc.array(fc.oneof(fc.jsonValue({ maxDepth: 1 }), fc.string()), { maxLength: 10 }),
@@ -160,7 +160,7 @@ describe("a contract's document", () => {
     const property = fc.property(tree, (data: object) => {
       expect([isValid({ ...data, schemaVersion: 2 }), isValid(data)]).toEqual([true, false]);
     });
-    fc.assert(property, { numRuns: 30 });
+    await fc.assert(property, { numRuns: 30 });
   });
 });
 

@@ -354,7 +354,7 @@ describe('schema compatibility', () => {
     expect(checkInclusion(wrapInDocument(newer), wrapInDocument(older)).length === 0).toBe(backward);
   });
 
-  it('is never reported when one schema rejects a value that the other accepts', () => {
+  it('is never reported when one schema rejects a value that the other accepts', async () => {
     const ajv = new Ajv({ strict: false, validateSchema: false, addUsedSchema: false });
     const leaf = fc.oneof(
       ...[fc.constant({ type: 'string' }), fc.constant({ type: 'integer' }), fc.constant({ type: 'null' })],
@@ -372,7 +372,7 @@ describe('schema compatibility', () => {
       fc.constantFrom('a', 'b', 'c', 'd', null, -4, -3, 0, 1.5, 3),
       fc.record({ x: fc.constantFrom('a', 1, null), y: fc.constantFrom('b', -3.5, null) }, { requiredKeys: [] }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(schemas, schemas, fc.array(values, { minLength: 20, maxLength: 20 }), (narrow, wide, samples) => {
         fc.pre(checkInclusion(wrapInDocument(narrow), wrapInDocument(wide)).length === 0);
         const [isNarrow, isWide] = [ajv.compile(narrow), ajv.compile(wide)];

@@ -13,13 +13,13 @@ describe('JSON with 64-bit numbers', () => {
     expect(parseExactly('9007199254740993')).toEqual(new ExactNumber('9007199254740993'));
   });
 
-  it('otherwise behaves like JSON.parse and JSON.stringify', () => {
+  it('otherwise behaves like JSON.parse and JSON.stringify', async () => {
     const check = fc.property(fc.jsonValue(), fc.nat(2), (value, indent) => {
       const text = JSON.stringify(value, undefined, indent);
       expect(parseExactly(text)).toEqual(JSON.parse(text));
       expect(stringifyExactly(parseExactly(text), indent)).toBe(text);
     });
-    fc.assert(check, { numRuns: 500, seed: 42 });
+    await fc.assert(check, { numRuns: 500, seed: 42 });
   });
 
   it('is rejected if it is invalid', () => {

@@ -10,7 +10,7 @@ import { decodeJson } from '../../../../lib/core/payload/codec.js';
 import { testIo } from '../../../support/test-io.js';
 
 describe('the payload reader of the commands', () => {
-  it('reads exactly the payloads that a handler reads, with the same values', () => {
+  it('reads exactly the payloads that a handler reads, with the same values', async () => {
     const json = fc.tuple(fc.constantFrom('', '\uFEFF', '\uFEFF\uFEFF'), fc.json(), fc.constantFrom('', '\n', ','));
     const payloads = fc.oneof(
       fc.uint8Array().map((bytes) => Buffer.from(bytes)),
@@ -24,7 +24,7 @@ describe('the payload reader of the commands', () => {
       else if (payload.kind === 'json') expect(JSON.parse(stringifyExactly(payload.value))).toEqual(decodeJson(bytes));
       else expect(decodeJson(bytes)).toBeUndefined();
     });
-    fc.assert(property, { seed: 56, numRuns: 500 });
+    await fc.assert(property, { seed: 56, numRuns: 500 });
   });
 
   it.each([

@@ -110,7 +110,7 @@ describe('Redactor', () => {
     (part) => expect(redact(`token: a${part.repeat(1e6 / part.length)}x`)).toMatch(/^token: \[redacted\]/),
   );
 
-  it('gives the same result as replacing the fields of the parsed value', () => {
+  it('gives the same result as replacing the fields of the parsed value', async () => {
     const { value } = fc.letrec((tie) => ({
       value: fc.oneof(
         { maxDepth: 4 },
@@ -119,7 +119,7 @@ describe('Redactor', () => {
         fc.dictionary(fc.constantFrom('id', 'token', 'a"b', 'my_secret'), tie('value')),
       ),
     }));
-    fc.assert(
+    await fc.assert(
       fc.property(value, fc.constantFrom(0, 2), (data, indent) => {
         const hide = (name: string, field: unknown) => (/token|secret/i.test(name) ? '[redacted]' : field);
         expect(redact(JSON.stringify(data, undefined, indent))).toBe(JSON.stringify(data, hide, indent));

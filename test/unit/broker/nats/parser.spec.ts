@@ -49,8 +49,8 @@ describe('NatsParser', () => {
     expect(parse(conversation)).toEqual(conversationCalls);
   });
 
-  it('parses operations however the bytes are chunked', () => {
-    fc.assert(
+  it('parses operations however the bytes are chunked', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1, maxLength: 60 }), (sizes) => {
         const chunks: string[] = [];
         let at = 0;
@@ -73,8 +73,8 @@ describe('NatsParser', () => {
     ]);
   });
 
-  it('keeps every byte of a payload, line ends included', () => {
-    fc.assert(
+  it('keeps every byte of a payload, line ends included', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
         const text = Buffer.from(bytes).toString('latin1');
         expect(parse(`PUB a ${text.length}\r\n${text}\r\nPING\r\n`)).toEqual([
@@ -115,8 +115,8 @@ describe('NatsParser', () => {
     ]);
   });
 
-  it('never throws on random bytes, and reports at most one violation', () => {
-    fc.assert(
+  it('never throws on random bytes, and reports at most one violation', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 20 }), (chunks) => {
         const calls = parse(...chunks.map((chunk) => Buffer.from(chunk)));
         expect(calls.filter(([name]) => name === 'violation').length).toBeLessThanOrEqual(1);
@@ -125,9 +125,9 @@ describe('NatsParser', () => {
     );
   });
 
-  it('survives mutated protocol input', () => {
+  it('survives mutated protocol input', async () => {
     const mutation = fc.tuple(fc.nat(conversation.length - 1), fc.integer({ min: 0, max: 255 }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(mutation, { minLength: 1, maxLength: 10 }), (mutations) => {
         const bytes = Buffer.from(conversation, 'latin1');
         for (const [at, value] of mutations) bytes[at] = value;

@@ -46,7 +46,7 @@ describe('SubjectIndex', () => {
     expect(found(index, subject)).toEqual([...expected].sort());
   });
 
-  it('agrees with the reference matcher, also after half of the patterns are removed', () => {
+  it('agrees with the reference matcher, also after half of the patterns are removed', async () => {
     const token = fc.constantFrom('a', 'b', '*', '>');
     const pattern = fc
       .array(token, { minLength: 1, maxLength: 4 })
@@ -55,7 +55,7 @@ describe('SubjectIndex', () => {
     const subject = fc
       .array(fc.constantFrom('a', 'b', 'c'), { minLength: 1, maxLength: 4 })
       .map((tokens) => tokens.join('.'));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(pattern, { maxLength: 20 }), subject, (patterns, wanted) => {
         const index = new SubjectIndex<Entry>();
         const entries = patterns.map((item, i) => entry(item, i % 3 === 0 ? 'queue' : undefined));

@@ -23,9 +23,9 @@ const int32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 });
 const sequence = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
 
 describe('decoding requests from the official client', () => {
-  it('round-trips PubMsg', () => {
+  it('round-trips PubMsg', async () => {
     const fields = fc.record({ clientId: text, guid: text, subject: text, reply: text, data: bytes, connId: bytes });
-    fc.assert(
+    await fc.assert(
       fc.property(fields, (message) => {
         const read = decodePubMsg(encode('PubMsg', message));
         const bytesAt = ({ start, end }: Span) => read.bytes.subarray(start, end);
@@ -41,7 +41,7 @@ describe('decoding requests from the official client', () => {
     );
   });
 
-  it('round-trips SubscriptionRequest', () => {
+  it('round-trips SubscriptionRequest', async () => {
     const fields = fc.record({
       clientId: text,
       subject: text,
@@ -54,7 +54,7 @@ describe('decoding requests from the official client', () => {
       startSequence: sequence,
       startTimeDelta: fc.integer({ min: -(2 ** 52), max: 2 ** 52 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fields, (message) => {
         const read = decodeSubscriptionRequest(encode('SubscriptionRequest', message));
         const { qGroup, ackWaitInSecs, startTimeDelta, ...same } = message;
@@ -68,7 +68,7 @@ describe('decoding requests from the official client', () => {
     );
   });
 
-  it('round-trips the other request types', () => {
+  it('round-trips the other request types', async () => {
     const fields = fc.record({
       clientId: text,
       heartbeatInbox: token,
@@ -77,7 +77,7 @@ describe('decoding requests from the official client', () => {
       sequence,
       connId: bytes,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fields, ({ clientId, heartbeatInbox, subject, inbox, sequence: number, connId }) => {
         const connect = decodeConnectRequest(
           encode('ConnectRequest', { clientId, heartbeatInbox, connId, protocol: 1 }),
@@ -94,9 +94,9 @@ describe('decoding requests from the official client', () => {
 });
 
 describe('encoded responses', () => {
-  it('are decoded correctly by the official client', () => {
+  it('are decoded correctly by the official client', async () => {
     const encoder = new StanEncoder();
-    fc.assert(
+    await fc.assert(
       fc.property(token, text, (ackInbox, error) => {
         const subscription = decode('SubscriptionResponse', encoder.subscriptionResponse(ackInbox, error));
         expect([subscription.get('ackInbox'), subscription.get('error')]).toEqual([ackInbox, error]);
@@ -108,7 +108,7 @@ describe('encoded responses', () => {
     );
   });
 
-  it('carry messages of any size, with the redelivered flag', () => {
+  it('carry messages of any size, with the redelivered flag', async () => {
     const encoder = new StanEncoder();
     const message = fc.record({
       sequence: fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }),
@@ -116,7 +116,7 @@ describe('encoded responses', () => {
       count: fc.integer({ min: 1, max: 2 ** 32 - 1 }),
       timestampNs: fc.bigInt({ min: 1n, max: 2n ** 63n - 1n }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(message, ({ sequence: number, data, count, timestampNs }) => {
         const published = decodePubMsg(encode('PubMsg', { subject: 'x', data }));
         const stored = Buffer.from(encoder.message(number, timestampNs, published));
@@ -142,8 +142,8 @@ describe('decoding malformed bytes', () => {
     decodePing,
   ];
 
-  it('either succeeds or throws a decode error', () => {
-    fc.assert(
+  it('either succeeds or throws a decode error', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.constantFrom(...decoders), (random, decoder) => {
         const outcome = attempt(() => decoder(Buffer.from(random)));
         expect(outcome instanceof Error ? outcome : undefined).toSatisfy(

@@ -5,10 +5,10 @@ import { describe, expect, it } from 'vitest';
 import { MemoryLog } from '../../../../lib/broker/store/memory-log.js';
 
 describe('MemoryLog', () => {
-  it('matches a plain array after any mix of appends and removals', () => {
+  it('matches a plain array after any mix of appends and removals', async () => {
     const append = fc.record({ bytes: fc.uint8Array({ maxLength: 3_000, size: 'max' }) });
     const remove = fc.record({ ahead: fc.integer({ min: -1, max: 4 }) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.oneof(append, remove), { maxLength: 80 }), (steps) => {
         const log = new MemoryLog();
         const model = new Map<number, Uint8Array>();

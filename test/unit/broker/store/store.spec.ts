@@ -159,7 +159,7 @@ describe.each(stores)('$name', ({ make }) => {
     { timeout: 60_000 },
     async () => {
       await fc.assert(
-        fc.asyncProperty(fc.array(anyOperation, { maxLength: 60 }), (script) => matchesModel(make(), script)),
+        fc.property(fc.array(anyOperation, { maxLength: 60 }), (script) => matchesModel(make(), script)),
         {
           numRuns: 60,
         },

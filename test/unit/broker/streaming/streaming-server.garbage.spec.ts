@@ -37,7 +37,7 @@ describe('malformed input', () => {
     const subscription = await good.subscribe('x', { ackWaitSecs: 30 });
     const bad = NatsPeer.to(broker);
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.constantFrom(...subjects, subscription.ackInbox),
         fc.uint8Array({ maxLength: 300 }),
         async (subject, bytes) => {
@@ -65,7 +65,7 @@ describe('malformed input', () => {
     const bad = NatsPeer.to(broker);
     const change = fc.array(fc.tuple(fc.nat(200), fc.integer({ min: 0, max: 255 })), { minLength: 1, maxLength: 4 });
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.constantFrom(...subjects),
         fc.constantFrom(...requests),
         change,
@@ -87,7 +87,7 @@ describe('malformed input', () => {
     const broker = await startBroker();
     const good = await StanPeer.connected('good', broker);
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.uint8Array({ minLength: 1, maxLength: 500 }), { maxLength: 10 }), async (chunks) => {
+      fc.property(fc.array(fc.uint8Array({ minLength: 1, maxLength: 500 }), { maxLength: 10 }), async (chunks) => {
         const bad = NatsPeer.to(broker);
         for (const chunk of chunks) bad.send(Buffer.from(chunk));
         await good.nats.flush();

@@ -16,7 +16,7 @@ const rounded = /expected inbox\.id to return an exact id, got .*JSON\.parse rou
 const hash = (data: unknown) => createHash('sha1').update(JSON.stringify(data)).digest('hex');
 
 describe('a key that would skip an event', () => {
-  it('is rejected for every 64-bit integer beyond the safe range, however it is derived', () => {
+  it('is rejected for every 64-bit integer beyond the safe range, however it is derived', async () => {
     const derivations: ((data: Data) => string)[] = [
       ({ payment }) => String(payment['ids'][0]),
       ({ payment }) => `bank-${BigInt(payment['ids'][0]).toString(36)}`,
@@ -26,7 +26,7 @@ describe('a key that would skip an event', () => {
     const property = fc.property(ids, fc.constantFrom('', '-'), fc.constantFrom(...derivations), (id, sign, derive) => {
       expect(() => check(`{"payment":{"ids":[${sign}${id}]}}`, derive)).toThrow(rounded);
     });
-    fc.assert(property, { seed: 56, numRuns: 300 });
+    await fc.assert(property, { seed: 56, numRuns: 300 });
   });
 
   it('is rejected if its own number survived, since another id may have been rounded to it', () => {

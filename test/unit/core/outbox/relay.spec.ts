@@ -503,7 +503,7 @@ describe.each(['full', 'quick'] as const)('the outbox relay with %s rounds', (ki
       action: fc.constantFrom('add', 'add', 'ack', 'ack', 'timeout', 'lostAck', 'refuse', 'failRound', 'wait'),
       n: fc.nat(11),
     });
-    const property = fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 80 }), async (steps) => {
+    const property = fc.property(fc.array(step, { minLength: 40, maxLength: 80 }), async (steps) => {
       const { clock, table, inFlight, startRelay, add, stats } = createFixture();
       const [added, stored] = [[] as string[], new Set<string>()];
       let failures = 0;

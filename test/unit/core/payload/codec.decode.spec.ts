@@ -17,14 +17,14 @@ const captureOutcomes = (data: Buffer): unknown[] => [
   captureOutcome(() => decodeJson(data)),
 ];
 
-it("decodes a message's cached text the same as its bytes, for random data", () => {
+it("decodes a message's cached text the same as its bytes, for random data", async () => {
   const json = fc.jsonValue().map((value) => Buffer.from(JSON.stringify(value)));
   const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array));
   const check = fc.property(fc.oneof(json, bytes), (data) => {
     const [byText, byBytes] = captureOutcomes(data);
     expect(byText).toEqual(byBytes);
   });
-  fc.assert(check, { numRuns: 1_000, seed: 42 });
+  await fc.assert(check, { numRuns: 1_000, seed: 42 });
 });
 
 it.each([

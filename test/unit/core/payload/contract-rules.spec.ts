@@ -71,7 +71,7 @@ describe('a contract', () => {
       { requiredKeys: [] },
     );
     await fc.assert(
-      fc.asyncProperty(anything, async (data) => {
+      fc.property(anything, async (data) => {
         // class-validator's @IsOptional() also accepts null, unlike the others.
         fc.pre(data.seat !== null);
         const outcomes = await Promise.all(

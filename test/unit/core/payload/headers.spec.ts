@@ -26,10 +26,10 @@ describe('the encoded form of headers', () => {
     expect(encodeHeaders(subject, new Map())).toBe('');
   });
 
-  it('round-trips and is ASCII for any values', () => {
+  it('round-trips and is ASCII for any values', async () => {
     const name = fc.stringMatching(/^[a-z0-9][a-z0-9._-]{0,15}$/).filter((text) => text !== 'id' && text !== 'key');
     const headers = fc.dictionary(name, fc.string({ unit: 'binary', maxLength: 20 }), { maxKeys: 8 });
-    fc.assert(
+    await fc.assert(
       fc.property(headers, (given) => {
         const text = encodeHeaders(subject, buildHeaders({ headers: given }));
         expect(text).toMatch(/^[\u0020-\u007e]*$/);
@@ -53,11 +53,13 @@ describe('the encoded form of headers', () => {
     },
   );
 
-  it('decodes any foreign input, and keeps only valid headers', () => {
+  it('decodes any foreign input, and keeps only valid headers', async () => {
     const read = decodeHeaders('stan-headers/1?__proto__=x&Tenant=x&%ZZ=1&=&ok=%ZZ&ok=2&a%20b=1');
     expect([...read]).toEqual([['ok', '2']]);
     expect(decodeHeaders(`stan-headers/1?id=${'x'.repeat(5_000)}`).size).toBe(0);
-    fc.assert(fc.property(fc.string({ unit: 'binary' }), (text) => decodeHeaders(`stan-headers/1?${text}`).size >= 0));
+    await fc.assert(
+      fc.property(fc.string({ unit: 'binary' }), (text) => decodeHeaders(`stan-headers/1?${text}`).size >= 0),
+    );
   });
 });
 

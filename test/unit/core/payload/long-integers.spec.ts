@@ -38,9 +38,9 @@ it.each([`"${id}"`, `"{\\"id\\":${id}}"`, `{"${id}":1}`, `[${id}.5, ${id}e0, 0.$
   },
 );
 
-it('accepts every number that JavaScript has written', () => {
+it('accepts every number that JavaScript has written', async () => {
   const numbers = fc.oneof(fc.double({ noNaN: true, noDefaultInfinity: true }), fc.bigInt().map(Number));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(numbers), (list) => {
       const text = JSON.stringify(list);
       expect(parseJson(text, undefined)).toEqual(JSON.parse(text));

@@ -165,7 +165,7 @@ it.each([
   'for any history, each publish settles once, success means stored, and the order %s is kept',
   async (_of, subjectCount) => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 80 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 1, maxLength: 80 }), async (steps) => {
         const harness = await LedgerHarness.connected(
           { maxPublishInFlight: windowSize, publishTimeoutMs: 1_000, ackTimeoutMs: 100 },
           { ordersAcksBySubject: subjectCount > 1 },

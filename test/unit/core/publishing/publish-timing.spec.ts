@@ -1,5 +1,4 @@
 import { describe, expect, it, vi } from 'vitest';
-import type { StanEmitOptions } from '../../../../lib/core/payload/headers.js';
 import { assertCancelable, parseTiming } from '../../../../lib/core/publishing/publish-timing.js';
 
 describe('the schedule and TTL of an event', () => {
@@ -35,7 +34,7 @@ describe('the schedule and TTL of an event', () => {
     ["a TTL beyond the server's range", { ttlMs: 1e13 }, /"ttlMs".*to 9000000000000/],
     ['a TTL with a unit', { ttlMs: '5s' }, /"ttlMs".*from 1000/],
   ])('are rejected with %s', (_, options, message) => {
-    expect(() => parseTiming(options as StanEmitOptions, false)).toThrow(message);
+    expect(() => parseTiming(options, false)).toThrow(message);
   });
 
   it('are rejected on NATS Streaming, with an alternative suggested', () => {

@@ -12,7 +12,7 @@ const written = (text: string) => {
 };
 
 describe('an encoded string', () => {
-  it('writes its UTF-8 bytes, and reports their exact length', () => {
+  it('writes its UTF-8 bytes, and reports their exact length', async () => {
     const text = fc.oneof(
       fc.string(),
       fc.string({ unit: 'binary' }),
@@ -21,7 +21,7 @@ describe('an encoded string', () => {
     const check = fc.property(text, (any) => {
       expect(written(any).toString('hex')).toBe(Buffer.from(`.${any}.`).toString('hex'));
     });
-    fc.assert(check, { numRuns: 500, seed: 42 });
+    await fc.assert(check, { numRuns: 500, seed: 42 });
   });
 
   it.each([

@@ -66,9 +66,9 @@ describe('writing NATS headers', () => {
     expect(write(headers)).toBe('');
   });
 
-  it('writes at most one line for any value, and reads the headers back unchanged', () => {
+  it('writes at most one line for any value, and reads the headers back unchanged', async () => {
     const value = fc.string({ unit: fc.constantFrom('a', ' ', '\r', '\n', ':', '&', 'ü', '\0', '%'), maxLength: 12 });
-    fc.assert(
+    await fc.assert(
       fc.property(value, (note) => {
         const text = encodeHeaders('orders', new Map([['note', note]]));
         const lines = toHeaderLines(text);

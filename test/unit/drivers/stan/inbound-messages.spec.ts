@@ -109,7 +109,7 @@ describe('inbound data', () => {
     expect([log.length, reads()]).toEqual([3, 2]);
   });
 
-  it('keeps its order and bytes, however it is chunked and interleaved', () => {
+  it('keeps its order and bytes, however it is chunked and interleaved', async () => {
     const payload = fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
     const item = fc.oneof(
       payload.map((text) => ({ wire: message(ours, text), log: `ours ${text}` })),
@@ -119,7 +119,7 @@ describe('inbound data', () => {
       fc.constant({ wire: 'PING\r\n', log: 'sent PONG' }),
       fc.constant({ wire: '+OK\r\n', log: undefined }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(item, { maxLength: 12 }), fc.array(fc.integer({ min: 1, max: 30 })), (items, cuts) => {
         const { log, feed, nats } = makeClient();
         const wire = toBytes(items.map((one) => one.wire).join(''));

@@ -50,8 +50,8 @@ const varint = (value: bigint): number[] =>
   value < 0x80n ? [Number(value)] : [Number(value & 0x7fn) | 0x80, ...varint(value >> 7n)];
 
 describe('decoding a MsgProto', () => {
-  it('matches the generated protobuf classes, at any offset in a buffer', () => {
-    fc.assert(
+  it('matches the generated protobuf classes, at any offset in a buffer', async () => {
+    await fc.assert(
       fc.property(messageFields, fc.nat(40), (values, padding) => {
         const bytes = encode(values);
         const around = Buffer.concat([Buffer.alloc(padding, 0xff), bytes, Buffer.alloc(padding, 0xff)]);
@@ -110,8 +110,8 @@ describe('decoding a MsgProto', () => {
     expect(wholeAt).toContain(bytes.length);
   });
 
-  it('never reads past the end, whatever the bytes are', () => {
-    fc.assert(
+  it('never reads past the end, whatever the bytes are', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (noise) => {
         const bytes = Buffer.concat([noise, Buffer.alloc(20, 0x08)]);
         let data: Buffer = Buffer.alloc(0);

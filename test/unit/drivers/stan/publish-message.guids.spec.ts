@@ -6,9 +6,9 @@ import { PublishGuids } from '../../../../lib/drivers/stan/publish-message.js';
 const numbers = fc.integer({ min: 1, max: 36 ** 10 - 1 });
 
 describe('the guid of a publish', () => {
-  it('has 22 characters, and parses back to its number', () => {
+  it('has 22 characters, and parses back to its number', async () => {
     const guids = new PublishGuids();
-    fc.assert(
+    await fc.assert(
       fc.property(numbers, fc.nat(7), (number, at) => {
         const bytes = Buffer.alloc(at + 22);
         expect(guids.write(bytes, at, number)).toBe(at + 22);

@@ -12,7 +12,7 @@ describe('if three copies have expired and a SQL store sends nothing, findRestar
     };
     const endpoints = { stan: { monitoring }, jetstream: { api: { getEvent: async () => undefined } } };
     const driver = { on: () => () => undefined, subscribe: async () => ({ hasEvents: false, close: () => undefined }) };
-    return findRestart({ endpoints, driver }, { channel: 'orders', numbering: { toStream: Number } }, 3);
+    return findRestart({ endpoints, driver }, { channel: 'orders', numbering: { toStream: Number } as never }, 3);
   }
 
   it('finds no restart if the channel ends at the last copy', async () => {

@@ -26,14 +26,14 @@ class Rows {
 }
 
 describe("a subscription's stored unacked sequences", () => {
-  it('match those added and not removed, after any mix of writes and restarts', () => {
+  it('match those added and not removed, after any mix of writes and restarts', async () => {
     const sequence = fc.oneof(
       fc.integer({ min: 1, max: 40 }),
       fc.integer({ min: blockSequences - 3, max: blockSequences + 3 }),
       fc.integer({ min: 2 ** 53 - 2_000, max: 2 ** 53 - 1 }),
     );
     const step = fc.record({ do: fc.constantFrom('add', 'add', 'remove', 'write', 'restart'), sequence });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
         const expected = new Set<number>();
         const rows = new Rows();

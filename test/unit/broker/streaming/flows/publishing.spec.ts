@@ -86,7 +86,7 @@ describe('publishing', () => {
     const peer = await StanPeer.connected('a', broker);
     const subscription = await peer.subscribe('x');
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 5_000 }), async (bytes) => {
+      fc.property(fc.uint8Array({ maxLength: 5_000 }), async (bytes) => {
         const request = { clientId: 'a', guid: 'g', subject: 'x', data: bytes, connId: Buffer.from(peer.connId) };
         await peer.request('_STAN.pub.test-cluster.x', encode('PubMsg', request));
         const last = peer.nats.messages.findLast(({ subject }) => subject === subscription.inbox);

@@ -13,8 +13,8 @@ const steps = fc.array(
 );
 
 describe('SequenceMap', () => {
-  it('matches a Map, including its order, after any number of inserts and deletes', () => {
-    fc.assert(
+  it('matches a Map, including its order, after any number of inserts and deletes', async () => {
+    await fc.assert(
       fc.property(steps, (taken) => {
         const map = new SequenceMap<number | undefined>();
         const model = new Map<number, number | undefined>();
