@@ -74,14 +74,15 @@ export function warnsOfLateGlobals(microservice: object): boolean {
 
 /** Calls back when `app.listen()` has opened its port. Call it from a lifecycle hook: a test's app has no adapter earlier. */
 export function onHttpListening(host: HttpAdapterHost, listener: () => void): void {
-  const { listen$, httpAdapter } = host as Partial<HttpAdapterHost>;
+  // The adapter of a microservice or an application context is null.
+  const { listen$, httpAdapter } = host as Partial<Pick<HttpAdapterHost, 'listen$'>> & { httpAdapter?: object | null };
   if (listen$ !== undefined) {
     listen$.subscribe(listener);
     return;
   }
   // The server's event alone is not enough: supertest also opens a port, for an app that is not meant to be started.
   patchMethod<(this: HttpAdapter, ...args: unknown[]) => unknown>(
-    httpAdapter,
+    httpAdapter ?? undefined,
     'listen',
     (listen) =>
       function (...args) {

@@ -429,3 +429,7 @@ it('warns about a late global pipe of a standalone microservice only on Nest 10'
   app.useGlobalPipes(new ValidationPipe());
   expect(warnings().some((text) => text.includes('useGlobalPipes() was called too late'))).toBe(nestMajor < 11);
 });
+
+it('waits for no port in an app without HTTP on Nest 9, whose adapter is null', () => {
+  expect(() => onHttpListening({ httpAdapter: null } as never, () => undefined)).not.toThrow();
+});
