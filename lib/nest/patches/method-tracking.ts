@@ -1,4 +1,3 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { isObservable, tap } from 'rxjs';
 
 import type { HandlerDelivery } from '../../core/delivery/run.js';
@@ -34,7 +33,6 @@ export function patchInterceptors(creator: InterceptingCreator | undefined): boo
         const method = wrap === undefined ? settled : () => wrap(settled);
         let tracked = method;
         if (canEndEarly) {
-          trackPromises();
           for (const interceptor of interceptors) patchSerializerInterceptor(interceptor);
           tracked = () => (context[callsKey] ??= new MethodCalls()).run(method, context);
         }
@@ -49,18 +47,6 @@ export function patchInterceptors(creator: InterceptingCreator | undefined): boo
  */
 function settleResult(result: unknown): unknown {
   return untilSettled(result)?.then(() => (isWritable(result) ? undefined : result)) ?? result;
-}
-
-let promiseTracker: AsyncLocalStorage<true> | undefined;
-
-/**
- * Before version 24, Node gives promises an async context only once an AsyncLocalStorage has been used. Until then, all code
- * after an `await` shares one context, so what an interceptor enters there with `enterWith()` would reach other events.
- */
-function trackPromises(): void {
-  if (promiseTracker !== undefined) return;
-  promiseTracker = new AsyncLocalStorage();
-  promiseTracker.run(true, () => undefined);
 }
 
 /**
