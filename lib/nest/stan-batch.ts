@@ -190,12 +190,12 @@ export class StanBatch<Item, Tx = unknown> {
         throw stale.run.createRerunError();
       }
       const items = selected.map(({ item, saved }) => (saved === undefined ? item : saved.restore()));
-      for (const entry of selected) {
-        entry.isSpoiled ??= watchItem(entry.item);
-        entry.saved ??= new SavedItem(entry.item);
+      for (const entry of selected.filter(({ saved }) => saved === undefined)) {
+        entry.isSpoiled = watchItem(entry.item);
+        entry.saved = new SavedItem(entry.item);
       }
       try {
-        snapshot.add(items);
+        snapshot.add(items.filter((_, index) => selected[index]?.isSpoiled !== undefined));
         const result = await this.write(items, tx as Tx);
         // An observable does nothing until it is subscribed to.
         if (isObservable(result)) await lastValueFrom(result, { defaultValue: undefined });
@@ -240,9 +240,9 @@ interface Entry<Item> {
   /** The size of the largest write that may contain it. Halved by each failure. */
   maxSize: number;
   /** Set once the item has been passed to a write. */
-  isSpoiled?: () => boolean;
-  /** Set together with `isSpoiled`. */
   saved?: SavedItem<Item>;
+  /** Set together with `saved`, unless the item is plain data. */
+  isSpoiled?: (() => boolean) | undefined;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }

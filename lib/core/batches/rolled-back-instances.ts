@@ -38,11 +38,11 @@ export function findRollback(item: unknown): ErrorOptions | undefined {
 
 /**
  * Call it before the item's first write. Returns a check whether the item cannot be written again: a class instance in it has changed
- * since, or its state cannot be compared.
+ * since, or its state cannot be compared. Plain data needs no check.
  */
-export function watchItem(item: unknown): () => boolean {
+export function watchItem(item: unknown): (() => boolean) | undefined {
   const instances = tryInspect(() => findInstances(item));
-  if (instances?.length === 0) return () => false;
+  if (instances?.length === 0) return undefined;
   // What is not plain data despite its prototype has accessors.
   if (instances === undefined || instances.some((found) => typeof found === 'function' || hasPlainPrototype(found)))
     return () => true;

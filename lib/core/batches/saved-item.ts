@@ -51,7 +51,13 @@ function copyPlainData<T>(value: T, copies = new Map<object, object>()): T {
   for (const key of Reflect.ownKeys(value)) {
     const descriptor = Object.getOwnPropertyDescriptor(value, key) ?? {};
     if (typeof descriptor.value === 'object') descriptor.value = copyPlainData<unknown>(descriptor.value, copies);
-    Reflect.defineProperty(copy, key, descriptor);
+    // An assignment is several times as fast, but would use an inherited setter such as that of `__proto__`.
+    if (isOrdinary(descriptor) && !(key in copy)) (copy as Record<PropertyKey, unknown>)[key] = descriptor.value;
+    else Reflect.defineProperty(copy, key, descriptor);
   }
   return copy as T;
+}
+
+function isOrdinary({ writable, enumerable, configurable }: PropertyDescriptor): boolean {
+  return writable === true && enumerable === true && configurable === true;
 }
