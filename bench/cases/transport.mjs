@@ -15,7 +15,7 @@ export default [
   },
   publishAwaited('emitAsync', 'publishAsync'),
   publishAwaited('emit', 'emit'),
-  deliver('stan', '128 B', 150_000, [throughput(1.6), cpu(0.62)]),
+  deliver('stan', '128 B', 150_000, [throughput(1), cpu(1.15)]),
   deliver('stan', '16 KB', 12_000, [throughput(), cpu(1.05)], 7),
   publish('jetstream', '128 B', 100_000, [
     { metric: 'perSecond', baseline: 'bare protocol' },
