@@ -8,6 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
+const records = '.ci/passed';
 const [version, ...rest] = process.argv.slice(2);
 if (!/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version ?? '')) fail('expected a version such as 1.2.3');
 const firstOption = rest.findIndex((argument) => argument.startsWith('-'));
@@ -26,9 +27,14 @@ const long = spawnSync('bash', [join('.ci', 'long'), '--resume', ...parts, '--',
   cwd: root,
   stdio: 'inherit',
 });
-if (long.status !== 0) fail('a part of .ci/long has failed: fix the failure, and release again');
-if (git('rev-parse', 'HEAD') !== tested || git('status', '--porcelain') !== '')
+if (git('rev-parse', 'HEAD') !== tested || git('status', '--porcelain', '--', `:!${records}/`) !== '')
   fail('the checkout has changed while .ci/long ran: release again');
+// A commit of their own keeps the records if another part or the gate fails.
+if (git('status', '--porcelain') !== '') {
+  run('git', 'add', '--all');
+  run('git', 'commit', '--message', 'Record the long parts that have passed');
+}
+if (long.status !== 0) fail('a part of .ci/long has failed: fix the failure, and release again');
 run('npm', 'run', 'build');
 
 const date = new Date().toISOString().slice(0, 10);
@@ -37,6 +43,8 @@ for (const file of git('grep', '--files-with-matches', 'nestjs-stan-sample:[0-9]
   edit(file, (text) => text.replaceAll(/(?<=nestjs-stan-sample:)\d+\.\d+\.\d+(-[\w.]+)?/g, version));
 run('npm', 'version', version, '--no-git-tag-version');
 run('node', join(root, 'scripts', 'api-check.mjs'), '--write');
+// The new version changes the hash that they hold.
+run('git', 'rm', '-r', '--quiet', '--ignore-unmatch', records);
 run('git', 'commit', '-am', `Release ${version}`);
 const commit = git('rev-parse', 'HEAD');
 

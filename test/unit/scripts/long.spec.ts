@@ -1,6 +1,6 @@
 // @module-tag slow
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -12,18 +12,20 @@ function createRepository(parts: Record<string, string>) {
   cleanUpAfterTest(() => rmSync(cwd, { recursive: true }));
   const write = (path: string, text: string) => writeFileSync(join(cwd, path), text, { mode: 0o755 });
   cpSync(new URL('../../../.ci', import.meta.url), join(cwd, '.ci'), { recursive: true });
+  rmSync(join(cwd, '.ci', 'passed'), { recursive: true, force: true });
   const functions = Object.entries(parts).map(([name, command]) => `part_${name}() { step ${name}.tests ${command}; }`);
   write('.ci/parts.sh', functions.join('\n'));
   write('.ci/install-tools', '');
   write('npm', '#!/bin/sh');
   write('.gitignore', '.cache');
+  mkdirSync(join(cwd, 'test'));
   execFileSync('git', ['init', '--quiet'], { cwd });
   const env = { ...process.env, PATH: `${cwd}:${process.env['PATH']}` };
   const run = (...args: string[]) => {
     const { status, stdout } = spawnSync('bash', ['.ci/long', ...args], { cwd, env, encoding: 'utf8' });
     return { status, ran: stdout.match(/(?<=^=== )\w+(?=\.tests)/gm) ?? [], total: stdout.split('\n').at(-2) };
   };
-  return { run, write };
+  return { cwd, run, write };
 }
 
 describe.skipIf(process.platform !== 'linux')('.ci/long (needs Linux)', () => {
@@ -31,9 +33,19 @@ describe.skipIf(process.platform !== 'linux')('.ci/long (needs Linux)', () => {
     const { run, write } = createRepository({ bad: '1 false', good: '1 true' });
     expect(run()).toMatchObject({ status: 1, ran: ['bad', 'good'] });
     write('CHANGELOG.md', 'A line');
+    write('test/index.spec.js', '');
     expect(run('--resume')).toMatchObject({ status: 1, ran: ['bad'] });
     write('index.js', '');
     expect(run('--resume', 'good')).toMatchObject({ status: 0, ran: ['good'] });
+  });
+
+  it('with --resume, skips a part whose record was committed in another clone', () => {
+    const parts = { first: '1 true', second: '1 true' };
+    const [source, target] = [createRepository(parts), createRepository(parts)];
+    source.run('first');
+    execFileSync('git', ['add', '--all'], { cwd: source.cwd });
+    execFileSync('git', ['checkout-index', '--all', '--force', `--prefix=${target.cwd}/`], { cwd: source.cwd });
+    expect(target.run('--resume')).toMatchObject({ status: 0, ran: ['second'] });
   });
 
   it('counts a timeout, and a crash after passed tests, as failures', () => {

@@ -37,6 +37,7 @@ function release(gate: string, long = '', args = ['1.1.0']) {
     head: git('log', '-1', '--format=%s'),
     tags: git('tag'),
     changes: git('status', '--porcelain'),
+    records: git('ls-files', '.ci/passed'),
   };
 }
 
@@ -60,6 +61,23 @@ describe('the release script', () => {
 
   it('leaves no commit, tag or change if a long test fails', () => {
     expect(release('', 'exit 1')).toMatchObject({ status: 1, head: 'Start', tags: '', changes: '' });
+  });
+
+  const recordPart = 'mkdir .ci/passed && echo hash >.ci/passed/site';
+
+  it.each([
+    ['another part', '', `${recordPart}; exit 1`],
+    ['the gate', 'exit 1', recordPart],
+  ])('commits the record of a long part if %s fails', (_step, gate, long) => {
+    expect(release(gate, long)).toMatchObject({ status: 1, records: '.ci/passed/site', tags: '', changes: '' });
+  });
+
+  it('removes the records of the long parts in the release commit', () => {
+    expect(release('', recordPart)).toMatchObject({ status: 0, head: 'Release 1.1.0', records: '', changes: '' });
+  });
+
+  it('commits nothing if a file changes while the long parts run', () => {
+    expect(release('', `${recordPart}; echo more >>compose.yml`)).toMatchObject({ status: 1, head: 'Start', tags: '' });
   });
 
   it('tags nothing if a file changes while the gate runs', () => {
@@ -92,7 +110,7 @@ describe('the long parts of a release', () => {
     ['the list lacks the grid that an option is for', '1.0.1 site --accept x', 'not in the list'],
   ])('do not start if %s', (_condition, line, message) => {
     const { stderr, ...result } = release('', long, line.split(' '));
-    expect(result).toEqual({ status: 1, head: 'Start', tags: '', changes: '' });
+    expect(result).toEqual({ status: 1, head: 'Start', tags: '', changes: '', records: '' });
     expect(stderr).toContain(message);
     expect(stderr).not.toContain('long: --resume');
   });
