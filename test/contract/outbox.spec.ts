@@ -198,7 +198,8 @@ contract(
         const { url: servers, clusterId, driver } = t.broker;
         const store = new MemoryEventStore();
         const module = StanModule.forRoot({ service: fresh('tcp'), servers, clusterId, driver, store, outbox: true });
-        const options = { host: '127.0.0.1', port: 0 };
+        // Older versions of Nest take the number 0 for the default port.
+        const options = { host: '127.0.0.1', port: '0' };
         const app = await NestFactory.createMicroservice(module, { options, logger: false, abortOnError: false });
         cleanUpAfterTest(() => app.close());
         if (initsFirst) await app.init();
