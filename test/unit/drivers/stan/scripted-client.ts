@@ -86,6 +86,8 @@ export class ScriptedSubscription extends EventEmitter {
     readonly subject: string,
     readonly queueGroup: string | undefined,
     readonly options: Record<string, unknown>,
+    /** Gets a message that the client has parsed. */
+    readonly onParsed: (text: string) => void,
   ) {
     super();
   }
@@ -133,8 +135,8 @@ export class ScriptedClient extends EventEmitter {
     return undefined;
   }
 
-  processMsg(): unknown {
-    return undefined;
+  processMsg(): (text: string) => void {
+    return () => undefined;
   }
 
   subscriptionOptions(): Record<string, unknown> {
@@ -144,7 +146,7 @@ export class ScriptedClient extends EventEmitter {
   subscribe(subject: string, groupOrOptions: unknown, options?: Record<string, unknown>): ScriptedSubscription {
     const group = typeof groupOrOptions === 'string' ? groupOrOptions : undefined;
     const given = options ?? (groupOrOptions as Record<string, unknown>);
-    const made = new ScriptedSubscription(10 + this.subscriptions.length, subject, group, given);
+    const made = new ScriptedSubscription(10 + this.subscriptions.length, subject, group, given, this.processMsg());
     this.subscriptions.push(made);
     this.subMap[made.inbox] = made;
     return made;

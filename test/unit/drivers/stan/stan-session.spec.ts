@@ -492,9 +492,16 @@ describe('a subscription in a session', () => {
     harness.nats.receive(first!.inboxSub, Buffer.from('three'));
     expect(received).toEqual(['one', 'two']);
     // A message that the client has parsed arrives as a string with one character per byte.
-    const parsed = harness.client.processMsg() as (text: string) => void;
-    parsed('f\xfcnf');
+    second!.onParsed('f\xfcnf');
     expect(received[2]).toBe('f\xfcnf');
+  });
+
+  it('leaves no callback on the client that would keep its receiver in memory', async () => {
+    const harness = await SessionHarness.opened();
+    const received: Buffer[] = [];
+    harness.session.subscribe(plainRequest, 'first', (bytes) => received.push(bytes) > 0);
+    harness.client.processMsg()('late');
+    expect(received).toEqual([]);
   });
 });
 

@@ -113,10 +113,9 @@ describe('an incoming message', () => {
     for (const end of ['close', 'lost'] as const) {
       const { harness, session, native } = await createAttachedHarness();
       session.nats.receive(native.inboxSub, event(1, 'a'));
-      const parsedLate = session.client.processMsg() as (text: string) => void;
       if (end === 'close') void harness.subscription.close();
       else session.session.fail(new SessionLostError('orders', 'test'));
-      parsedLate(event(2, 'b').toString('latin1'));
+      native.onParsed(event(2, 'b').toString('latin1'));
       session.nats.receive(native.inboxSub, event(3, 'c'));
       expect(harness.payloads).toEqual(['a']);
       expect(harness.messages[0]!.ack()).toBe(false);
