@@ -17,13 +17,14 @@ function createRepository(parts: Record<string, string>) {
   write('.ci/parts.sh', functions.join('\n'));
   write('.ci/install-tools', '');
   write('npm', '#!/bin/sh');
-  write('.gitignore', '.cache');
+  write('.gitignore', '.cache\ndist');
   mkdirSync(join(cwd, 'test'));
   execFileSync('git', ['init', '--quiet'], { cwd });
   const env = { ...process.env, PATH: `${cwd}:${process.env['PATH']}` };
   const run = (...args: string[]) => {
     const { status, stdout } = spawnSync('bash', ['.ci/long', ...args], { cwd, env, encoding: 'utf8' });
-    return { status, ran: stdout.match(/(?<=^=== )\w+(?=\.tests)/gm) ?? [], total: stdout.split('\n').at(-2) };
+    const listParts = (step: string) => stdout.match(new RegExp(`(?<=^=== )\\w+(?=\\.${step})`, 'gm')) ?? [];
+    return { status, ran: listParts('tests'), built: listParts('build'), total: stdout.split('\n').at(-2) };
   };
   return { cwd, run, write };
 }
@@ -48,12 +49,19 @@ describe.skipIf(process.platform !== 'linux')('.ci/long (needs Linux)', () => {
     expect(target.run('--resume')).toMatchObject({ status: 0, ran: ['second'] });
   });
 
+  it('builds again only if the code or dist/ has changed', () => {
+    const { run, write } = createRepository({ a: '1 true', b: "1 bash -c 'mkdir dist; touch dist/x'", c: '1 true' });
+    expect(run().built).toEqual(['a', 'c']);
+    write('index.js', '');
+    expect(run('a').built).toEqual(['a']);
+  });
+
   it('counts a timeout, and a crash after passed tests, as failures', () => {
     const { run } = createRepository({
       crash: String.raw`1 bash -c 'printf "passed a\nskipped b\n" >>"$TEST_REPORT_FILE"; exit 1'`,
       hang: '0.001 sleep 60',
     });
-    expect(run()).toMatchObject({ status: 1, total: '5 passed, 2 failed, 1 skipped' });
+    expect(run()).toMatchObject({ status: 1, total: '4 passed, 2 failed, 1 skipped' });
   });
 
   it('fails a step if all of its tests were skipped, but not if some were', () => {
