@@ -1,7 +1,7 @@
 import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
-import { useEventLoopTime } from '../support/event-loop-time.js';
+import { freezeClockWithinTurns, useEventLoopTime } from '../support/event-loop-time.js';
 import { fresh } from '../support/fresh.js';
 import { settled } from '../support/fake-clock.js';
 import { latch, quietFor } from '../support/wait.js';
@@ -89,6 +89,8 @@ contract('lanes', (t) => {
   });
 
   it('block only the events of the failing key', async () => {
+    // Otherwise an ack wait could end in the instant between an event's turn in its lane and its start.
+    freezeClockWithinTurns();
     const subject = fresh('ticket');
     const order = new Order();
     let isFixed = false;
@@ -99,7 +101,6 @@ contract('lanes', (t) => {
       if (event.id === 'k0' && event.version === 1 && !isFixed) throw new Error('planned failure');
       order.succeed(event);
     });
-    // A backlog arrives at once. An event that came later than the failed one could expire just as its turn begins.
     await emitAll(await t.client(), subject, interleaveEvents(3, 6));
     const { server } = await t.app({ controllers: [listener] });
     const expired: number[] = [];

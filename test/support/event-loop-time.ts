@@ -14,3 +14,14 @@ export function useEventLoopTime(): void {
   });
   cleanUpAfterTest(() => vi.useRealTimers());
 }
+
+/** Until the test ends, `performance.now()` follows real time, but stands still within each turn of the event loop. */
+export function freezeClockWithinTurns(): void {
+  const realNow = performance.now.bind(performance);
+  let nowMs: number | undefined;
+  const spy = vi.spyOn(performance, 'now').mockImplementation(() => {
+    if (nowMs === undefined) setImmediate(() => (nowMs = undefined));
+    return (nowMs ??= realNow());
+  });
+  cleanUpAfterTest(() => spy.mockRestore());
+}
