@@ -150,11 +150,7 @@ class Shop {
         read('dead-letters', 'list', '--service', 'orders'),
         read('schedules', 'list'),
         // This exits with 1 for an error, and with 2 if it cannot read a source.
-        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl).catch((error: unknown) => {
-          const exit = (error as Error).cause as { code?: number; stdout: string };
-          if (release === 'old' && isFalseStall(exit)) return JSON.parse(exit.stdout);
-          throw error;
-        }),
+        read('doctor', '--fail-on', 'error', '--database', this.databaseUrl),
       ]);
       expect(pauses, release).toMatchObject(paused.map((subject) => ({ service: 'orders', subject })));
       expect(deadLetters, release).toMatchObject(this.refunds.map(() => ({ state: 'open' })));
@@ -215,13 +211,6 @@ class Shop {
       throw new Error(`${release}: ${cause.message}${cause.stdout}`, { cause });
     }
   }
-}
-
-/** The `doctor` of 1.0.5 calls the short read of a schedule stalled, if an instance of 1.0.5 has one open just then. */
-function isFalseStall({ code, stdout }: { code?: number; stdout?: string } = {}): boolean {
-  if (code !== 1) return false;
-  const errors = JSON.parse(stdout).filter(({ severity }) => severity === 'error');
-  return errors.every(({ rule, subject, service }) => rule === 'stalled' && subject === 'cron' && service !== 'orders');
 }
 
 interface Member {
