@@ -4,6 +4,6 @@ import { execSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 
 const options = { cwd: join(import.meta.dirname, '..'), stdio: 'inherit' };
-execSync('npx tsc -p tsconfig.check.json --noCheck --outDir .cache/nemesis', options);
+execSync('node scripts/tsc.mjs -p tsconfig.check.json --noCheck --outDir .cache/nemesis', options);
 const args = ['--enable-source-maps', '.cache/nemesis/test/faults/nemesis/main.js', ...process.argv.slice(2)];
 process.exitCode = spawnSync(process.execPath, args, options).status ?? 1;

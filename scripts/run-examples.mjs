@@ -6,7 +6,7 @@ import { join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 const wanted = process.argv[2] ?? '';
-const compiled = spawnSync('npx', ['--no-install', 'tsc', '-p', 'examples'], { cwd: root, stdio: 'inherit' });
+const compiled = spawnSync(process.execPath, ['scripts/tsc.mjs', '-p', 'examples'], { cwd: root, stdio: 'inherit' });
 if (compiled.status !== 0) process.exit(1);
 
 let failures = 0;

@@ -18,7 +18,9 @@ export async function buildLastRelease(): Promise<string> {
   const draft = await mkdtemp(join(releases, 'draft-'));
   await run('git', ['archive', '--output', join(draft, 'source.tar'), commit], { cwd: root });
   await run('tar', ['xf', 'source.tar', '--exclude=test', '--exclude=*.spec.ts'], { cwd: draft });
-  await run(process.execPath, ['scripts/transpile.mjs'], { cwd: draft });
+  // Its types may not fit this checkout's dependencies.
+  await run(process.execPath, [join(root, 'scripts/tsc.mjs'), '-p', 'tsconfig.build.json', '--noCheck'], { cwd: draft });
+  await run(process.execPath, ['scripts/build-page.mjs'], { cwd: draft });
   // Another worker may have been quicker.
   await rename(draft, folder).catch(() => rm(draft, { recursive: true }));
   return folder;

@@ -48,7 +48,7 @@ export type ServerState = 'kept' | 'lost' | 'older' | 'fewer events';
 
 const binaries = {
   stan: { name: 'nats-streaming-server', version: '0.25.6', readyWhen: 'Streaming Server is ready' },
-  jetstream: { name: 'nats-server', version: '2.15.2', readyWhen: 'Server is ready' },
+  jetstream: { name: 'nats-server', version: '2.15.4', readyWhen: 'Server is ready' },
 } as const;
 
 /** The minor version of nats-streaming-server: 17 for 0.17.0. */
