@@ -87,7 +87,7 @@ export class Pauses {
 
   private wakeAt(time: number): void {
     // A delay above the timer limit is split into several timers.
-    const ms = Math.min(Math.max(0, time - Date.now()) + 1, maxTimerMs);
+    const ms = Math.min(Math.max(0, time - systemClock.epochMs()) + 1, maxTimerMs);
     const timer = systemClock.startTimer(ms, () => this.updateInBackground(this.list));
     timer.unref();
     this.cancelTimer = () => timer.cancel();

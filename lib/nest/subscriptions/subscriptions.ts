@@ -228,7 +228,7 @@ export class Subscriptions {
       await Promise.race([this.draining, Promise.all(idle)]);
       return;
     }
-    const now = Date.now();
+    const now = systemClock.epochMs();
     const until = forMs === undefined ? {} : { until: new Date(now + forMs).toISOString() };
     await this.pauses.pause({ subject, by, at: new Date(now).toISOString(), ...until });
   }

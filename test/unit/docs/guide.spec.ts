@@ -442,6 +442,9 @@ describePages('docs/guide', {
           return this.events.emitAsync('order:cancelled', order);
         }
 
+        @StanEventPattern('reminder.due')
+        remind() {}
+
         @StanEventPattern('ticket:created')
         created() {
           if (this.database.isDown) throw new Error('no such ticket');
@@ -450,7 +453,11 @@ describePages('docs/guide', {
 
       @Module({ imports: [StanModule.forRoot({ service: 'orders' })], controllers: [Listener], providers: [Database] })
       export class AppModule {}`;
-    const { AppModule, Database } = await importCode(app, blocks()[0]);
+    const { AppModule, Database } = await importCode(
+      app,
+      blocks()[0],
+      `import { onTestFinished } from 'vitest';\n${blocks().find((block) => block.includes('virtualDate'))}`,
+    );
     await importCode(blocks().find((block) => block.includes('createStanContext')));
 
     it('fails with the timeline that the page shows', async () => {
