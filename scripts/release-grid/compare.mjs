@@ -10,14 +10,7 @@ const limits = {
 };
 
 /** What differs on purpose, by the baseline's version and the cell. Each entry needs an upgrade note. */
-const intendedBreaks = {
-  '1.0.5': {
-    'postgres / objects': {
-      "table column nestjs_stan.versions.digest of migrate: 'auto'": 'text',
-      'table column nestjs_stan.versions.digest of migrationSql()': 'text',
-    },
-  },
-};
+const intendedBreaks = {};
 
 /** Whether a regression is listed as intended: a figure within its limit, or a database object with that definition. */
 export function isIntended(baselineVersion, cell, { what, to }, breaks = intendedBreaks) {

@@ -3,8 +3,8 @@ description: Node, plus Go and micromamba, with which `npm run server:install` g
 runs:
   using: composite
   steps:
-    - uses: actions/setup-node@v6
+    - uses: actions/setup-node@v7
       with: { node-version: 26, cache: npm }
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with: { go-version: stable }
     - uses: mamba-org/setup-micromamba@v3

@@ -72,16 +72,14 @@ it('the last release is found by its tag, or else by the subject of its commit',
   const later = commit('Release waiting events');
   expect(findLastRelease(root).commit).toBe(released);
   git('tag', 'v1.2.3');
+  git('add', 'package.json');
+  commit('Add the manifest');
   expect(findLastRelease(root).commit).toBe(later);
 
   writeFileSync(join(root, 'package.json'), '{"version":"2.0.0-rc.1"}');
+  git('add', 'package.json');
   const candidate = commit('Release 2.0.0-rc.1');
+  expect(findLastRelease(root), 'on a release commit').toEqual({ version: '1.2.3', commit: later });
   commit('Release 2.0.0-rc.10');
   expect(findLastRelease(root).commit).toBe(candidate);
-
-  writeFileSync(join(root, 'package.json'), '{"version":"1.0.5"}');
-  commit('Release 1.0.5');
-  expect(findLastRelease(root).commit).toMatch(/^8851c078/);
-  git('tag', 'v1.0.5');
-  expect(findLastRelease(root).commit).toMatch(/^8851c078/);
 });
