@@ -166,10 +166,6 @@ export function parseSchedules(data: Buffer): StoredSchedule[] {
   throw new Error('the last event is not a list of schedules; nothing else may use that subject');
 }
 
-/**
- * The positions are a field of their own, because 1.0.5 drops such a field when it starts, whereas it would keep a field
- * of a schedule without updating it. An outdated position would repeat a run.
- */
 function encodeSchedules(
   schedules: ReadonlyMap<string, StoredSchedule>,
   positions: ReadonlyMap<string, number>,

@@ -209,7 +209,7 @@ export class JetStreamWaitingStream implements WaitingStream {
     const config = createOwnConfig('waiting', streamName(this.prefix), [`${this.prefix}.>`], settings);
     const add = `add ${JSON.stringify(config)}`;
     if (streams === 'require') throw configurationError("streams: 'require' creates no stream for it", add);
-    const replicas = config.num_replicas ?? (await this.own.replicas.getDefault());
+    const replicas = config.num_replicas ?? this.own.replicas.getDefault();
     if (this.isOptional && (await takesLastRoom(this.api, { ...config, num_replicas: replicas }, settings.maxBytes))) {
       const reason = 'the account has room for only one more stream, which a published subject may need';
       throw configurationError(reason, `raise the account's limits, or ${add}`);

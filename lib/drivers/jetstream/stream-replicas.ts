@@ -1,9 +1,8 @@
 import { SubscribeFailedError } from '../../core/errors/connection.js';
 import type { StreamChangeHost } from './change-stream.js';
 import { mayLoseEventsInScaleUp } from './connection/server-version.js';
-import { findScheduleStream } from './delayed/schedule-stream.js';
 import type { StreamDifference } from './existing-stream.js';
-import { isForbidden, JetStreamApiError } from './jetstream-api.js';
+import { JetStreamApiError } from './jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from './jetstream-api.js';
 
 export interface StreamReplicasHost extends StreamChangeHost {
@@ -21,20 +20,14 @@ export class StreamReplicas {
   ) {}
 
   /** The replicas of a new stream without the option `replicas`. */
-  async getDefault(): Promise<number> {
-    if (this.host.isStandalone()) return 1;
-    if (!mayLoseEventsInScaleUp(this.host.version())) return clusterDefault;
-    // A running 1.0.5 would raise the stream of delayed events to the replicas of the new stream, which is unsafe here.
-    const later = await findScheduleStream(this.api).catch((error: unknown) => {
-      if (!isForbidden(error)) throw error;
-    });
-    return Math.min(clusterDefault, later?.config.num_replicas ?? clusterDefault);
+  getDefault(): number {
+    return this.host.isStandalone() ? 1 : clusterDefault;
   }
 
   /** Creates a stream of events. It never gets fewer replicas because the cluster lacks room. */
   async create(config: StreamConfig): Promise<StreamInfo> {
     if (config.num_replicas !== undefined) return this.api.createStream(config);
-    const replicas = await this.getDefault();
+    const replicas = this.getDefault();
     try {
       return await this.api.createStream({ ...config, num_replicas: replicas });
     } catch (error) {
@@ -53,7 +46,7 @@ export class StreamReplicas {
    * @param fallbacks - the numbers of replicas to try besides the default
    */
   async createWithFallback(config: StreamConfig, fallbacks: readonly number[]): Promise<StreamInfo> {
-    const counts = [...new Set([await this.getDefault(), ...fallbacks])].sort((one, other) => other - one);
+    const counts = [...new Set([this.getDefault(), ...fallbacks])].sort((one, other) => other - one);
     const min = Math.min(...fallbacks);
     for (const replicas of counts.filter((count) => count > min)) {
       try {

@@ -2,7 +2,6 @@ import { Transport } from '@nestjs/microservices';
 import { getDeclarations, getNestPatterns } from '../metadata/handler-metadata.js';
 import type { NestPatterns } from '../metadata/handler-metadata.js';
 import { getDecoratedMethods } from '../metadata/replaced-methods.js';
-import { methodsWithPatterns } from '../patches/pattern-tracking.js';
 import type { NestModule, NestModules } from '../patches/registration.js';
 
 /**
@@ -20,11 +19,10 @@ export function findIgnoredMethods(
     [...modules.values()].filter((module) => !registered.has(module)),
     'controllers',
   );
-  const lost = findLostPatterns([...controllers, ...providers, ...late], transportId);
   return [
     ...late.flatMap((prototype) => findEventHandlers(prototype, transportId, () => loadedLazily)),
     ...controllers.flatMap((prototype) => [
-      ...findIgnoredInController(prototype, transportId, lost),
+      ...findIgnoredInController(prototype, transportId),
       ...findUnreachable(prototype, transportId),
     ]),
     ...providers.flatMap((prototype) => findEventHandlers(prototype, transportId, describeProviderHandler)),
@@ -109,17 +107,7 @@ function listPrototypes(modules: Iterable<NestModule>, kind: 'controllers' | 'pr
   return [...found];
 }
 
-/** The names of methods that had a pattern and were replaced by another decorator. */
-function findLostPatterns(prototypes: readonly object[], transportId: unknown): ReadonlySet<string> {
-  const known = new Set(prototypes.flatMap(listMethods).flatMap(({ method, overridden }) => [method, ...overridden]));
-  const lost = [...methodsWithPatterns].filter((method) => {
-    const patterns = known.has(method) ? undefined : getNestPatterns(method);
-    return patterns !== undefined && isFor(patterns, transportId);
-  });
-  return new Set(lost.map((method) => (method as { readonly name: string }).name));
-}
-
-function findIgnoredInController(prototype: object, transportId: unknown, lost: ReadonlySet<string>): IgnoredMethod[] {
+function findIgnoredInController(prototype: object, transportId: unknown): IgnoredMethod[] {
   return listMethods(prototype).flatMap(({ key, method, overridden }) => {
     const name = `${getClassName(prototype)}.${key}`;
     const own = getNestPatterns(method);
@@ -134,7 +122,7 @@ function findIgnoredInController(prototype: object, transportId: unknown, lost: 
       const reason = `it overrides a method that handles ${formatPatterns(base)} and has no decorator itself`;
       return [{ name, reason, remedy: 'repeat the decorator' }];
     }
-    if (!hasLostItsDecorator(prototype, key, method, lost)) return [];
+    if (!hasLostItsDecorator(prototype, key, method)) return [];
     const remedy =
       'add @StanEventPattern; or, if it has @EventPattern, put that above the decorator that replaces the method';
     return [{ name, reason: 'it looks like a handler, but has no pattern and no route', remedy }];
@@ -143,11 +131,10 @@ function findIgnoredInController(prototype: object, transportId: unknown, lost: 
 
 /**
  * Nest's method decorators store their metadata on the function, so it is lost when the function is replaced. Parameter
- * metadata and the compiler's `design:type` are stored on the class, and survive.
+ * metadata is stored on the class, and survives.
  */
-function hasLostItsDecorator(prototype: object, key: string, method: object, lost: ReadonlySet<string>): boolean {
+function hasLostItsDecorator(prototype: object, key: string, method: object): boolean {
   if (Reflect.hasMetadata('path', method)) return false;
-  if (lost.has(key) && Reflect.hasMetadata('design:type', prototype, key)) return true;
   const parameters: unknown = Reflect.getMetadata('__routeArguments__', prototype.constructor, key);
   if (typeof parameters !== 'object' || parameters === null) return false;
   return Object.keys(parameters).some((name) => payloadOrContext.test(name));

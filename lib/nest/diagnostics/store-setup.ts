@@ -1,7 +1,7 @@
 import { isError } from '../../core/errors/describe.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import type { CheckedHandlers } from '../handlers/check-handlers.js';
-import { takesOnlyPayload } from '../patches/direct-call.js';
+import { takesOnlyPayload } from '../patches/parameters.js';
 
 /**
  * Logs the warning of a store once, although a server and an outbox may share it. The results of the store's hooks

@@ -36,8 +36,6 @@ const metadata = {
   handlerType: 'microservices:handler_type',
 } as const;
 
-export const patternMetadataKey = metadata.pattern;
-
 /** Nest's PatternHandler.MESSAGE. */
 const messageHandler = 1;
 

@@ -3,13 +3,6 @@
  * oldest and newest supported versions.
  */
 export const nestPatches = {
-  patternTracking: {
-    target: 'Reflect.defineMetadata',
-    scope: 'process',
-    appliedAt: 'import',
-    why: 'Nest stores a pattern on the function alone, so a decorator that replaces the method leaves no trace of it',
-    ifMissing: 'such a handler is not subscribed, and no warning says so unless it has @Payload() or @Ctx()',
-  },
   registration: {
     target: 'NestMicroservice.prototype.registerListeners',
     scope: 'process',
@@ -86,13 +79,12 @@ export const nestPatches = {
     ifMissing:
       'an invalid event may be retried before it becomes a dead letter, and a ValidationPipe may convert a payload twice',
   },
-  directCall: {
+  parameters: {
     target: 'RpcContextCreator.create',
     scope: 'app',
     appliedAt: 'registration',
-    why: 'Nest does not say which guards, pipes, interceptors and filters apply to a handler',
-    ifMissing:
-      'Nest calls every handler, which is slower, and there is no warning about a whitelist that removes everything',
+    why: 'Nest does not say which parameters a handler has, or which pipes apply to them',
+    ifMissing: "the start does not check a handler's pipes, such as a whitelist that removes everything",
   },
   lateGlobals: {
     target: 'ApplicationConfig.useGlobalPipes, useGlobalGuards, useGlobalInterceptors and useGlobalFilters',
@@ -116,7 +108,7 @@ interface NestPatch {
   readonly target: string;
   /** `app`: only objects of an app that has a `ServerStan`. */
   readonly scope: 'process' | 'app';
-  readonly appliedAt: 'import' | 'StanModule' | 'new ServerStan()' | 'registration' | 'app.init()' | 'first event';
+  readonly appliedAt: 'StanModule' | 'new ServerStan()' | 'registration' | 'app.init()' | 'first event';
   /** Why no public API does the job. */
   readonly why: string;
   /** What happens if a version of Nest does not have the target. */

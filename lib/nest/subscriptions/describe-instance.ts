@@ -23,7 +23,6 @@ export function describeInstance(
     clientId,
     control,
     owner,
-    canPauseGroups: true,
     services: [...new Set(handlers.map(({ service }) => service))],
     timings: timings.length === 0 ? undefined : timings.slice(0, maxHandlers),
     handlers: handlers.slice(0, maxHandlers).flatMap(({ service, subject, deadLetterSubject, subscription }) => {

@@ -78,7 +78,8 @@ export function getAckWaitMetadata({ ack_wait: ackWaitNs }: Pick<ConsumerLimits,
 
 /**
  * Records the only reader of a queue group's consumer, or that there is none. Any other member erases the record before it
- * reads. The record counts only if the ack-wait entry ends in `.0`: 1.0.5 requires that, and a stored record may be void.
+ * reads. The record counts only if the ack-wait entry ends in `.0`, since a release that did not know the record
+ * rewrote that entry and left the record behind.
  */
 export function withSoleReader(config: ConsumerConfig, clientId: string | undefined): ConsumerConfig {
   const { [consumerMetadata.soleReader]: before, ...metadata } = config.metadata ?? {};

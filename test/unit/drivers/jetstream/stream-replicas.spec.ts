@@ -6,17 +6,10 @@ const tooFewServers = new JetStreamApiError('no suitable peers for placement', 4
 const notClustered = new JetStreamApiError('replicas > 1 not supported in non-clustered mode', 500, 10_074);
 
 /** `rejection` is the server's response to more than one replica. */
-function setUp({
-  version = '2.15.2',
-  isStandalone = false,
-  laterReplicas = 0,
-  rejection = undefined as Error | undefined,
-} = {}) {
+function setUp({ version = '2.15.2', isStandalone = false, rejection = undefined as Error | undefined } = {}) {
   const requested: number[] = [];
   const warnings: string[] = [];
-  const later = { config: { subjects: ['_later.>', '_due.>'], num_replicas: laterReplicas } };
   const api = {
-    findStream: async () => (laterReplicas > 0 ? later : undefined),
     createStream: async (config) => {
       requested.push(config.num_replicas);
       if (config.num_replicas > 1 && rejection !== undefined) throw rejection;
@@ -36,9 +29,7 @@ it.each([
   ['three replicas in a cluster', {}, [3]],
   ['one replica on a server that is not clustered', { isStandalone: true }, [1]],
   ['one replica if the server behind a leaf node is not clustered', { rejection: notClustered }, [3, 1]],
-  ['three replicas before 2.15 if there are no delayed events', { version: '2.14.5' }, [3]],
-  ['at most the replicas of "later" before 2.15', { version: '2.14.5', laterReplicas: 1 }, [1]],
-  ['three replicas on 2.15, even if "later" has one', { laterReplicas: 1 }, [3]],
+  ['three replicas before 2.15', { version: '2.14.5' }, [3]],
 ])('gives a new stream %s', async (_, server, expected) => {
   const { replicas, requested } = setUp(server);
   await replicas.create({ name: 'orders' });

@@ -1,6 +1,5 @@
 import { TestRunner } from 'vitest';
 
-import { methodsWithPatterns } from '../../../../lib/nest/patches/pattern-tracking.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { VirtualTime } from './virtual-time.js';
 
@@ -20,7 +19,6 @@ export async function runSimulation<T>(
 ): Promise<T> {
   const { signal } = TestRunner.getCurrentTest()!.context;
   const time = new VirtualTime(seed);
-  const forgetHandlers = trackHandlers();
   // The NATS client creates two errors for each request.
   time.replace(Error, { stackTraceLimit: 0 });
   const day = simulate(time);
@@ -37,18 +35,5 @@ export async function runSimulation<T>(
   } finally {
     signal.removeEventListener('abort', onTimeout);
     time.close();
-    forgetHandlers();
   }
-}
-
-/**
- * Returns a function that forgets the handlers declared since this call. The library keeps every decorated method, and a
- * simulation's handlers refer to their whole day, so a thousand days would take gigabytes.
- */
-function trackHandlers(): () => void {
-  const methods = methodsWithPatterns as Set<object>;
-  const countBefore = methods.size;
-  return () => {
-    for (const method of [...methods].slice(countBefore)) methods.delete(method);
-  };
 }

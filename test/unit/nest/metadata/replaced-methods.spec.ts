@@ -217,19 +217,6 @@ describe('a decorated member that Nest does not subscribe', () => {
       },
       'Orders.handle is not subscribed: it looks like a handler',
     ],
-    [
-      'a method without parameters',
-      () => {
-        @Controller()
-        class Orders {
-          @Measured()
-          @PlainEventPattern('a')
-          placedWithoutParameters(): void {}
-        }
-        return Orders;
-      },
-      'Orders.placedWithoutParameters is not subscribed: it looks like a handler',
-    ],
   ])('is named in a warning, and degrades health: %s', async (_title, make, expected) => {
     const { app, strategy } = await start(make());
     expect(warnings[0]).toContain(expected);

@@ -10,9 +10,9 @@ export function takesOnlyPayload(handler: MessageHandler): boolean {
   return (handler as RecordedHandler)[recordKey]?.takesOnlyPayload === true;
 }
 
-/** Records what Nest puts around each handler while it registers them. */
-export class CallRecorder {
-  private latest: CallRecord | undefined;
+/** Records the parameters and pipes of each handler while Nest registers them. */
+export class ParameterRecorder {
+  private latest: ParameterRecord | undefined;
 
   /** Returns a creator that builds the same calls, and records their parts. */
   wrap(creator: ContextCreator): ContextCreator {
@@ -58,15 +58,15 @@ function derive<Base extends object>(base: Base, members: Partial<Base>): Base {
 /** Nest's RpcParamtype.PAYLOAD. */
 const payloadType = 3;
 
-const recordKey = Symbol('nestjs-stan.callRecord');
+const recordKey = Symbol('nestjs-stan.parameterRecord');
 
 type HandlerCall = (data: unknown, context: unknown) => unknown;
 
 interface RecordedHandler {
-  readonly [recordKey]?: CallRecord;
+  readonly [recordKey]?: ParameterRecord;
 }
 
-interface CallRecord {
+interface ParameterRecord {
   readonly payloads: readonly PayloadParameter[];
   readonly takesOnlyPayload: boolean;
 }
