@@ -125,11 +125,11 @@ module.exports = {
       to: { path: 'node_modules/@opentelemetry/' },
     },
     {
-      name: 'one-importer-of-prom-client',
+      name: 'one-importer-of-prometheus',
       comment: 'An optional peer: only its own entry point may load it',
       severity: 'error',
       from: { path: '^lib/', pathNot: folder('telemetry/prometheus') },
-      to: { path: 'node_modules/prom-client/' },
+      to: { path: 'node_modules/(prom-client|@prometheus-io/client)/' },
     },
     only('dashboard', { path: '^lib/dashboard/[^/]+$' }, [folder('(dashboard|admin|nest|core)')]),
     only('dashboard-server', { path: folder('dashboard/server') }, [folder('(dashboard/server|admin|core)')]),

@@ -17,7 +17,6 @@ const allowedImports = [/^node:/, /^rxjs$/, /^@nestjs\/(common|core|microservice
 /** Optional peers, each allowed only in its own entry point. */
 const entryPointImports = [
   { folder: '/telemetry/opentelemetry/', allowed: /^@opentelemetry\/api$/ },
-  { folder: '/telemetry/prometheus/', allowed: /^prom-client$/ },
   { folder: '/drivers/jetstream/', allowed: /^@nats-io\/transport-node$/ },
 ];
 

@@ -1,5 +1,5 @@
 import { Controller, Get, Header } from '@nestjs/common';
-import { register } from 'prom-client';
+import { register } from '@prometheus-io/client';
 
 /** What Prometheus scrapes. */
 @Controller('metrics')

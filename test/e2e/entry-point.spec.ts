@@ -36,6 +36,7 @@ describe('the entry points', () => {
       'class-transformer',
       'class-validator-jsonschema',
       'prom-client',
+      '@prometheus-io/client',
       '@nats-io/transport-node',
       'pg',
       'lmdb',

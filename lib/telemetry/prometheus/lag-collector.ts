@@ -1,4 +1,4 @@
-import type { Counter } from 'prom-client';
+import type { Counter } from '@prometheus-io/client';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import type { HandlerLoad } from '../../nest/subscriptions/handler-subscription.js';

@@ -1,11 +1,11 @@
-import { Counter, Gauge, Histogram } from 'prom-client';
-import type { Aggregator, Registry } from 'prom-client';
+import type { Aggregator, Counter, Gauge, Histogram, Registry } from '@prometheus-io/client';
 
 import type { DeliverySkippedEvent } from '../../core/delivery/delivery-event.js';
 import { requestDescriptions } from '../request-series.js';
 import { stateDescriptions } from '../state-series.js';
 import type { StateMetric } from '../state-series.js';
 import { Registrations } from './registrations.js';
+import type { SelectedClient } from './select-client.js';
 
 /**
  * The names, help texts and labels of all metrics. No label holds a client id or an event id, whose cardinality is
@@ -42,14 +42,14 @@ export class MetricSet {
   readonly outboxOldest;
   readonly lanes;
   readonly paused;
-  readonly state: Readonly<Record<StateMetric, Gauge | Counter>>;
-  private readonly registrations: Registrations;
+  readonly state: Readonly<Record<StateMetric, Gauge<string> | Counter<string>>>;
+  private readonly registrations: readonly Registrations[];
 
   constructor(
     private readonly config: MetricConfig,
     { handlers, load, lag, lost, parked, outbox, state }: Collectors,
   ) {
-    this.registrations = new Registrations(config.registry);
+    this.registrations = config.registries.map((registry) => new Registrations(registry));
     this.handled = this.counter(
       'handled_total',
       'Handler runs by outcome',
@@ -124,7 +124,7 @@ export class MetricSet {
     );
     this.unacked = this.gauge('unacked_events', 'Events that were sent and are not acked', lagLabels, lag, 'max');
     // OpenMetrics drops `_total` from the name of a counter's family, which would then clash with this gauge.
-    const isOpenMetrics = config.registry.contentType.includes('openmetrics');
+    const isOpenMetrics = config.registries.some(({ contentType }) => contentType.includes('openmetrics'));
     this.lost = this.gauge(
       isOpenMetrics ? 'lost_events_current' : 'lost_events',
       "Events that the channel's limits dropped before they were sent",
@@ -132,7 +132,7 @@ export class MetricSet {
       lag,
       'max',
     );
-    this.lostTotal = new Counter({
+    this.lostTotal = new config.client.Counter({
       ...this.basics('lost_events_total', "Events that the channel's limits dropped before they were sent"),
       labelNames: [...lagLabels],
       collect() {
@@ -186,7 +186,7 @@ export class MetricSet {
       backoff: this.gauge<string>('backoff_events', backoff, handlerLabels, state, 'sum'),
       lastSuccess: this.gauge<string>('job_last_success_timestamp_seconds', lastSuccess, handlerLabels, state, 'max'),
       lastDue: this.gauge<string>('job_last_due_timestamp_seconds', lastDue, handlerLabels, state, 'max'),
-      skippedRuns: new Counter<string>({
+      skippedRuns: new config.client.Counter<string>({
         ...this.basics('job_skipped_runs_total', skippedRuns),
         labelNames: [...handlerLabels],
         collect: state,
@@ -194,12 +194,12 @@ export class MetricSet {
         aggregator: 'max',
       }),
     };
-    this.registrations.yieldToLaterMetrics();
+    for (const registrations of this.registrations) registrations.yieldToLaterMetrics();
   }
 
-  /** Removes all metrics from the registry. */
+  /** Removes all metrics from the registries. */
   remove(): void {
-    this.registrations.removeAll();
+    for (const registrations of this.registrations) registrations.removeAll();
   }
 
   /** `begin` initializes the series to 0, because `increase()` needs two samples. */
@@ -210,8 +210,8 @@ export class MetricSet {
     begin?: (counter: Counter<Label>) => void,
   ): Counter<Label> {
     const basics = { ...this.basics(name, help), labelNames: [...labelNames] };
-    if (begin === undefined) return new Counter(basics);
-    return new Counter({
+    if (begin === undefined) return new this.config.client.Counter(basics);
+    return new this.config.client.Counter({
       ...basics,
       collect() {
         begin(this);
@@ -220,7 +220,7 @@ export class MetricSet {
   }
 
   private histogram<Label extends string>(name: string, help: string, labelNames: readonly Label[]): Histogram<Label> {
-    return new Histogram({
+    return new this.config.client.Histogram({
       ...this.basics(name, help),
       labelNames: [...labelNames],
       buckets: [...this.config.buckets],
@@ -235,23 +235,28 @@ export class MetricSet {
     collect: () => void | Promise<void>,
     aggregator: Aggregator,
   ): Gauge<Label> {
-    return new Gauge({ ...this.basics(name, help), labelNames: [...labelNames], collect, aggregator });
+    return new this.config.client.Gauge({
+      ...this.basics(name, help),
+      labelNames: [...labelNames],
+      collect,
+      aggregator,
+    });
   }
 
   private basics(name: string, help: string): { name: string; help: string; registers: Registry[] } {
     const full = `${this.config.prefix}${name}`;
-    return { name: full, help: `${help}.`, registers: this.registrations.claim(full) };
+    const registers = this.registrations.flatMap((registrations) => registrations.claim(full));
+    return { name: full, help: `${help}.`, registers };
   }
 }
 
-export interface MetricConfig {
-  readonly registry: Registry;
+export interface MetricConfig extends SelectedClient {
   readonly prefix: string;
   readonly buckets: readonly number[];
 }
 
 /**
- * Callbacks that run at a scrape, before the values are read. prom-client collects all metrics concurrently, so each
+ * Callbacks that run at a scrape, before the values are read. The registry collects all metrics concurrently, so each
  * gauge has to await its own callback.
  */
 export interface Collectors {

@@ -1,9 +1,9 @@
 import { Logger } from '@nestjs/common';
-import type { Registry } from 'prom-client';
+import type { Registry } from '@prometheus-io/client';
 
 /**
  * The names that the package's metrics have in the app's registry. A release may add a metric whose name the app already uses,
- * and prom-client throws for a second one. So the app's metric wins, whichever is created first.
+ * and the registry throws for a second one. So the app's metric wins, whichever is created first.
  */
 export class Registrations {
   private readonly names = new Set<string>();
@@ -32,7 +32,7 @@ export class Registrations {
         if (registry.getSingleMetric(name) !== undefined) warnOfClash(name);
         registry.removeSingleMetric(name);
       }
-      original.call(registry, metric);
+      Reflect.apply(original, registry, [metric]);
     };
     registry.registerMetric = wrapper;
     this.restore = () => {

@@ -1,5 +1,3 @@
-import type { Registry } from 'prom-client';
-
 import type { ClientStan } from '../../nest/client-stan.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import type { StanOutbox } from '../../nest/stan-outbox.js';
@@ -10,6 +8,17 @@ import type { StanLag } from '../../stan-monitoring/index.js';
  * @publicApi
  */
 export type StanMetricsLag = Pick<StanLag, 'of'>;
+
+/**
+ * A `Registry` of `@prometheus-io/client`, or of prom-client.
+ * @publicApi
+ */
+export interface StanMetricsRegistry {
+  readonly contentType: string;
+  getSingleMetric(name: string): unknown;
+  registerMetric(metric: never): void;
+  removeSingleMetric(name: string): void;
+}
 
 /**
  * What is measured, and where the metrics go.
@@ -27,8 +36,8 @@ export interface StanMetricsOptions {
   readonly lag?: StanMetricsLag;
   /** The outbox whose events are counted at each scrape. */
   readonly outbox?: StanOutbox;
-  /** The registry to which the metrics are added. @defaultValue prom-client's global registry */
-  readonly registry?: Registry;
+  /** The registry to which the metrics are added. @defaultValue the global registry of each installed client */
+  readonly registry?: StanMetricsRegistry;
   /**
    * The prefix of every metric name. If the app has a metric of the same name, the package's is left out, with a warning.
    * @defaultValue 'stan_'

@@ -1,5 +1,3 @@
-import { register } from 'prom-client';
-
 import type { DeliveryEvent, DeliverySkippedEvent, HandlerErrorEvent } from '../../core/delivery/delivery-event.js';
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
@@ -25,6 +23,7 @@ import { MetricSet } from './metric-set.js';
 import type { HandledOutcome, HandlerLabels } from './metric-set.js';
 import { getPending, getServerState, hasLoad, listProblems } from './mocks.js';
 import { OutboxCollector } from './outbox-collector.js';
+import { selectClient } from './select-client.js';
 import type { StanMetricsOptions } from './stan-metrics-options.js';
 
 /** How long a scrape waits for the event store. Unit: milliseconds. */
@@ -32,9 +31,10 @@ const parkedTimeoutMs = 2_000;
 const defaultBuckets = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
 /**
- * Prometheus metrics for servers and clients, in a prom-client registry. Counters follow their events, and gauges are
- * read at each scrape. `close()` removes all metrics.
- * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, if the registry already has these metrics
+ * Prometheus metrics for servers and clients, in a registry of `@prometheus-io/client` or prom-client. Counters follow
+ * their events, and gauges are read at each scrape. `close()` removes all metrics.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION) from the constructor, if the registry already has these metrics, or
+ * neither package is installed
  * @publicApi
  */
 export class StanMetrics {
@@ -55,10 +55,11 @@ export class StanMetrics {
 
   constructor(options: StanMetricsOptions) {
     assertObjectIfSet(options, 'StanMetrics');
-    const { server = [], client = [], lag, registry = register, prefix = 'stan_', buckets = defaultBuckets } = options;
+    const { server = [], client = [], lag, prefix = 'stan_', buckets = defaultBuckets } = options;
+    const selected = selectClient(options.registry);
     this.servers = toArray(server).filter(hasLoad);
     this.clients = toArray(client);
-    if (registry.getSingleMetric(`${prefix}handled_total`) !== undefined)
+    if (selected.registries.some((registry) => registry.getSingleMetric(`${prefix}handled_total`) !== undefined))
       throw new InvalidOptionError('registry', `a registry without "${prefix}handled_total"`, 'one that has it', {
         owner: 'StanMetrics',
         conflict: `already has the metric "${prefix}handled_total"; close the other StanMetrics, or use another registry or prefix`,
@@ -75,7 +76,7 @@ export class StanMetrics {
     this.stateSources = [...serverStates, { readState }];
     const state = new StateSeries(this.stateSources);
     this.set = new MetricSet(
-      { registry, prefix, buckets },
+      { ...selected, prefix, buckets },
       {
         handlers: () => this.servers.flatMap((one) => one.load()).map(({ subject, handler }) => ({ subject, handler })),
         load: () => this.readLoad(),

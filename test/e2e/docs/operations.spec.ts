@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { register } from 'prom-client';
+import { register } from '@prometheus-io/client';
 import { describe, expect, it, vi } from 'vitest';
 import { NonRetriableException, StanEventPattern, StanModule, startService } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';

@@ -1,10 +1,29 @@
 import { Logger } from '@nestjs/common';
+import * as prometheus from '@prometheus-io/client';
 import { StanOutbox } from 'nestjs-stan';
 import { StanMetrics } from 'nestjs-stan/prometheus';
-import { Counter, Registry } from 'prom-client';
+import { Counter, Registry, register } from 'prom-client';
 import { of } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
+
+it('without the option registry, adds its metrics to the global registry of each client until it is closed', async () => {
+  const metrics = new StanMetrics({ client } as never);
+  cleanUpAfterTest(() => metrics.close());
+  for (const registry of [register, prometheus.register])
+    expect(await registry.metrics()).toContain('stan_session_up{client="client"} 1');
+  metrics.close();
+  for (const registry of [register, prometheus.register]) expect(await registry.metrics()).not.toContain('stan_');
+});
+
+it('adds its metrics only to a given registry of @prometheus-io/client', async () => {
+  const registry = new prometheus.Registry();
+  const metrics = new StanMetrics({ registry, client } as never);
+  cleanUpAfterTest(() => metrics.close());
+  expect(await registry.metrics()).toContain('stan_session_up{client="client"} 1');
+  expect(registry.getSingleMetric('stan_session_up')).toBeInstanceOf(prometheus.Gauge);
+  for (const global of [register, prometheus.register]) expect(await global.metrics()).not.toContain('stan_');
+});
 
 describe("an app's metric with the name of one of the package's", () => {
   const name = 'orders_requests_total';
