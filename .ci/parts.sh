@@ -58,7 +58,10 @@ part_ledgers() {
 }
 
 part_grid() { run cells node scripts/release-grid.mjs "${grid_arguments[@]}"; }
-part_installs() { run apps node scripts/test-consumers.mjs --all; }
+part_installs() {
+  run apps node scripts/test-consumers.mjs --all
+  run commands node scripts/test-install-commands.mjs
+}
 part_images() { run tests npx vitest run --project stress test/stress/images; }
 part_package() { run tests node scripts/test-released.mjs; }
 part_site() { run pages bash -c 'cd site && npm ci && npm run build'; }

@@ -12,9 +12,7 @@ const wanted = resolve(file);
 const run = (args) => execFileSync('npm', args, { cwd: root, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
 
 const isBundled = existsSync(join(root, 'dist', 'cjs'));
-// `npm test` builds no declarations.
-const hasDeclarations = existsSync(join(root, 'dist', 'lib', 'index.d.ts'));
-if (isBundled || !hasDeclarations || buildIsNeeded()) run(['run', '--silent', 'build:package']);
+if (isBundled || buildIsNeeded()) run(['run', '--silent', 'build:package']);
 else execFileSync(process.execPath, [join(root, 'scripts', 'build-package.mjs')], { cwd: root, stdio: 'inherit' });
 mkdirSync(dirname(wanted), { recursive: true });
 const folder = mkdtempSync(join(dirname(wanted), 'pack-'));

@@ -1,16 +1,15 @@
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** The folder of the project. */
 export const project = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
-const sources = ['lib', 'sample-app', 'package.json', 'nest-cli.json', 'tsconfig.json', 'tsconfig.build.json'];
+const sources = ['lib', 'sample-app', 'package.json', 'tsconfig.json', 'tsconfig.build.json'];
 
 /**
- * Builds as `npm run build` does if a source is newer than the last build; false if that failed. Its messages go to the
+ * Runs `npm run build` if a source is newer than the last build; false if that failed. Its messages go to the
  * terminal. Two programs that see the same change take turns, and the second one finds that nothing is left to do.
  */
 export function buildWhenNeeded() {
@@ -19,9 +18,8 @@ export function buildWhenNeeded() {
   try {
     if (!buildIsNeeded()) return true;
     console.log('Building ...');
-    const nest = createRequire(import.meta.url).resolve('@nestjs/cli/bin/nest.js');
-    const steps = [[nest, 'build'], [join('scripts', 'build-page.mjs')]];
-    return steps.every((args) => spawnSync(process.execPath, args, { cwd: project, stdio: 'inherit' }).status === 0);
+    // On Windows, npm is a batch file and needs a shell.
+    return spawnSync('npm run --silent build', { cwd: project, stdio: 'inherit', shell: true }).status === 0;
   } finally {
     release();
   }

@@ -97,7 +97,7 @@ spec:
                 matchLabels: { app.kubernetes.io/name: nats }
       containers:
         - name: nats
-          image: nats:2.15.2-alpine
+          image: nats:2.15.4-alpine
           args: [--config, /etc/nats/nats.conf]
           env:
             - name: SERVER_NAME

@@ -36,9 +36,9 @@ describe('the supported versions', () => {
   });
 
   it('name the compilers of the test apps', () => {
-    const tested = ['nest10-oldest', 'nest11-cjs', 'nest12-esm'].map(
-      (app) => /"typescript": "\D?(\d+\.\d+)/.exec(read(`test/consumers/${app}/package.json`))![1],
-    );
+    // The apps of scripts/consumer-installs.mjs are compiled with the project's own `typescript`.
+    const apps = ['nest10-oldest', 'nest11-cjs', 'nest12-esm'].map((app) => `test/consumers/${app}`);
+    const tested = ['.', ...apps].map((app) => /"typescript": "\D?(\d+\.\d+)/.exec(read(`${app}/package.json`))![1]);
     const named = /^TypeScript .*/m.exec(read('docs/reference/support.md'))![0].match(/\d+\.\d+/g);
     expect(new Set(named)).toEqual(new Set(tested));
   });
