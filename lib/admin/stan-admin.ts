@@ -44,6 +44,7 @@ import type { AdminContext } from './shared/context.js';
 import { EventView } from './shared/event-view.js';
 import { Instances } from './shared/instances.js';
 import { toolPrefix } from './shared/internal-subscriptions.js';
+import { MaskReader } from './shared/mask-reader.js';
 import { Session } from './shared/session.js';
 import { Store } from './shared/store.js';
 import { traceUrlRule } from './shared/trace-url.js';
@@ -214,6 +215,7 @@ function createContext(options: StanAdminOptions): AdminContext {
     log: options.log ?? (() => undefined),
   });
   const [instances, channelList] = [new Instances(session), new ChannelList(session)];
+  const view = new EventView(redact, payloadBytes, settings.traceUrl);
   return {
     session,
     monitoringUrls: toUrls(monitoring ?? []),
@@ -224,7 +226,8 @@ function createContext(options: StanAdminOptions): AdminContext {
       if (store.openAdmin !== undefined) return new Store(store.openAdmin(timeoutMs), timeoutMs);
       throw new InvalidOptionError('stores', 'event stores that implement openAdmin()', store, { owner });
     }),
-    view: new EventView(redact, payloadBytes, settings.traceUrl),
+    view,
+    masks: new MaskReader(session, view),
     limits: { timeMs, actionEntries, searchedEvents, indexedEntries, payloadBytes },
     hasOwnClientId: clientId !== undefined,
     lockMutexes: new Map(),

@@ -13,7 +13,11 @@ export class Running implements Api.StanAdminRunning {
 
   async list(query: Api.RunningQuery = {}): Promise<Page<Api.RunningEvent>> {
     is.assertArguments('running.list', query, { ...is.paging, service: is.text, subject: is.pattern });
-    return is.slicePage(await this.find(query), query);
+    const page = is.slicePage(await this.find(query), query);
+    // A run has no error, so only a key is worth reading its event.
+    const keyed = page.items.filter(({ key }) => key !== undefined);
+    const keys = new Map(await this.context.masks.map(keyed, (run, mask) => [run, mask.key(run.key)] as const));
+    return { ...page, items: page.items.map((run) => ({ ...run, key: keys.get(run) })) };
   }
 
   async cancel(request: Api.CancelRequest): Promise<ActionResult> {

@@ -57,7 +57,8 @@ export interface StanAdminLimits {
 }
 
 /**
- * Applied to every event before it is searched, cut or returned. Replays send the original.
+ * Applied to every event before it is searched, cut or returned. A value that it removes is also hidden in the errors and
+ * keys of that event. Replays send the original.
  * @publicApi
  */
 export interface StanAdminRedaction {
@@ -67,6 +68,8 @@ export interface StanAdminRedaction {
   headers(headers: Readonly<Record<string, string>>): Readonly<Record<string, string>>;
   /** The dashboard redacts errors in its responses. A search or the label of a group must not reveal them. @internal */
   error?(text: string): string;
-  /** Leaves the errors of services out of findings. @internal */
-  readonly hidesErrors?: boolean;
+  /** Hides all payloads, and with them the errors and keys of events. @internal */
+  readonly hidesPayloads?: boolean;
+  /** Hides the errors and keys of an event whose payload is not available. @internal */
+  readonly isStrict?: boolean;
 }

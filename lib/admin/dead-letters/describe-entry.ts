@@ -1,7 +1,7 @@
 import { decodePayload } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterDetails, DeadLetterSummary, StoredDeadLetter } from '../api/dead-letters.js';
 import type { EventView } from '../shared/event-view.js';
-import { describeUnreadable, getGroupId, toCause, toGroupLabel } from './dead-letter-entry.js';
+import { describeUnreadable, getGroupId, toGroupLabel, toMaskedCause } from './dead-letter-entry.js';
 
 export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterSummary {
   const { queue, sequence, storedAt, bytes, deadLetter, done } = entry;
@@ -13,6 +13,7 @@ export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterS
     return { ...common, ...label, error, failedAt, service: '', eventSequence: 0, deliveries: 0, bytes: bytes.length };
   }
   const { service, handler, subject, deliveries, failedAt, headers = {}, payload } = deadLetter;
+  const mask = view.maskDeadLetter(deadLetter);
   return {
     ...common,
     service,
@@ -21,19 +22,20 @@ export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterS
     deliveries,
     failedAt,
     eventSequence: deadLetter.sequence,
-    eventId: view.headers(headers)['id'],
+    eventId: view.headers(headers, mask)['id'],
     bytes: Buffer.byteLength(payload.data, payload.encoding),
-    error: toCause(deadLetter.error),
+    error: toMaskedCause(deadLetter.error, mask),
   };
 }
 
 export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterDetails {
   const { storedAt, deadLetter, done } = entry;
+  const mask = view.maskDeadLetter(deadLetter);
   return {
     ...toSummary(entry, view),
     publishedAt: deadLetter?.timestamp ?? storedAt.toISOString(),
-    stack: deadLetter?.error.stack,
-    headers: view.headers(deadLetter?.headers ?? {}),
+    stack: mask.error(deadLetter?.error.stack),
+    headers: view.headers(deadLetter?.headers ?? {}, mask),
     payload: view.payload(getPayload(entry)),
     ...view.traceLink(deadLetter?.headers ?? {}),
     done: done === undefined ? undefined : { at: done.at, by: done.by, to: done.to },
@@ -43,12 +45,13 @@ export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterD
 /** @param text - in lower case */
 export function contains(entry: StoredDeadLetter, text: string, view: EventView): boolean {
   const { deadLetter } = entry;
-  const { name = '', message = '', cause = '' } = deadLetter === undefined ? {} : toCause(deadLetter.error);
+  const mask = view.maskDeadLetter(deadLetter);
+  const { name = '', message = '', cause = '' } = deadLetter === undefined ? {} : toMaskedCause(deadLetter.error, mask);
   const has = (field = ''): boolean => field.toLowerCase().includes(text);
   return (
     [deadLetter?.subject, deadLetter?.handler].some((field) => has(field)) ||
-    [`${name}: ${view.error(message)}`, view.error(cause)].some((field) => has(field)) ||
-    Object.values(view.headers(deadLetter?.headers ?? {})).some((value) => has(value)) ||
+    [`${name}: ${message}`, cause].some((field) => has(field)) ||
+    Object.values(view.headers(deadLetter?.headers ?? {}, mask)).some((value) => has(value)) ||
     has(view.data(getPayload(entry))?.toString())
   );
 }

@@ -19,7 +19,7 @@ import { isInternal } from '../shared/internal-subscriptions.js';
 import { CrashLoopMonitor } from './crash-loops.js';
 import { EventTimes } from './event-times.js';
 import type { ReadEventTime } from './event-times.js';
-import { hideErrors } from './hide-errors.js';
+import { maskSnapshot } from './mask-snapshot.js';
 import { readRetryCounts } from './reported-events.js';
 import { GrowthMonitor } from './growth.js';
 import { PauseReader } from './pause-reader.js';
@@ -101,14 +101,14 @@ export class Doctor {
       this.crashLoops.findUnclaimed(read),
       isConnected ? readRetryCounts(session, read) : undefined,
     ]);
-    const snapshot = { ...read, ...retries, unclaimed };
+    const snapshot = await maskSnapshot(this.context, { ...read, ...retries, unclaimed });
     const isComplete = states.length === stores.length;
     const hasOutbox = isComplete && states.some((state) => state.outboxes !== undefined);
     const hasParked = isComplete && states.length > 0 && states.every(({ parkedCount }) => parkedCount !== undefined);
     const hasDelayed = isComplete && (session.isJetStream ? delayedCount !== undefined : hasOutbox);
     return {
       at: new Date().toISOString(),
-      findings: examine(this.context.view.hidesErrors ? hideErrors(snapshot) : snapshot),
+      findings: examine(snapshot),
       subscriptions: await describeSubscriptions(snapshot, isConnected && withOldest ? readTime : undefined),
       deadLetters: queues,
       waiting: {

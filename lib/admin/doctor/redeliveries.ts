@@ -53,7 +53,10 @@ export async function listRedeliveries(context: AdminContext, query: RedeliveryQ
       ...toFailingEventInfo(event, reports),
     }))
     .sort((one, other) => one.service.localeCompare(other.service) || one.subject.localeCompare(other.subject));
-  return { items, warnings };
+  return {
+    items: await context.masks.map(items, (item, mask) => ({ ...item, error: mask.error(item.error) })),
+    warnings,
+  };
 }
 
 /** The instances reply even if the channels cannot be listed, as on STAN without its monitoring port. */

@@ -1,5 +1,7 @@
 import { InvalidOptionError } from '../../core/errors/options.js';
+import { decodeHeaders } from '../../core/payload/headers.js';
 import type { EventQuery } from '../api/events.js';
+import { isKeyAlias } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
 import { isUnreadable, readPayload } from '../shared/payload.js';
 import { createFieldMatcher, getField } from '../shared/payload-fields.js';
@@ -36,11 +38,16 @@ export class EventMatcher {
   }
 
   matches({ data, headerText }: { readonly data: Buffer; readonly headerText: string }): boolean {
-    return this.matchesAll || this.matchesHeaders(headerText) || this.matchesPayload(data);
+    return this.matchesAll || this.matchesHeaders(headerText, data) || this.matchesPayload(data);
   }
 
-  matchesHeaders(headerText: string): boolean {
-    return this.header !== undefined && this.view.headers(headerText)[this.header[0]] === this.header[1];
+  matchesHeaders(headerText: string, data?: Buffer): boolean {
+    if (this.header === undefined) return false;
+    const [name, value] = this.header;
+    const stored = decodeHeaders(headerText).get(name);
+    // Most events do not match, which shows without redacting their payloads.
+    if (stored !== value && !(stored !== undefined && isKeyAlias(value))) return false;
+    return this.view.headers(headerText, this.view.mask(data, headerText))[name] === value;
   }
 
   matchesPayload(stored: Buffer): boolean {

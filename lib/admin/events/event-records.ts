@@ -2,6 +2,7 @@ import { getDeliveryId, toStoredId } from '../../core/exactly-once/inbox-ids.js'
 import type { EventRecords, RecordedEvent } from '../../core/store/event-records.js';
 import type { EventQuery, EventRecord } from '../api/events.js';
 import type { StoredMessage } from '../shared/channel-reader.js';
+import type { EventMask } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
 import { toIsoTime } from '../shared/format.js';
 import { readPayload } from '../shared/payload.js';
@@ -22,8 +23,11 @@ export async function readRecords(
   query: RecordQuery,
 ): Promise<EventRecord[][]> {
   const records: EventRecord[][] = [];
-  for (const event of events.map((one) => toRecordedEvent(one, query)))
-    records.push(toRecords(await store.read((admin) => admin.readEventRecords(event)), event));
+  for (const stored of events) {
+    const event = toRecordedEvent(stored, query);
+    const found = await store.read((admin) => admin.readEventRecords(event));
+    records.push(toRecords(found, event, query.view.mask(stored.data, stored.headerText)));
+  }
   return records;
 }
 
@@ -42,24 +46,28 @@ function toRecordedEvent(event: StoredMessage, { services, view, entity }: Recor
   };
 }
 
-function toRecords({ inbox, parked, versions }: EventRecords, { subject, entity }: RecordedEvent): EventRecord[] {
+function toRecords(
+  { inbox, parked, versions }: EventRecords,
+  { subject, entity }: RecordedEvent,
+  mask: EventMask,
+): EventRecord[] {
   const ending = `/${subject}`;
   return [
     ...inbox.flatMap(({ consumer, id, handledAtMs }): EventRecord[] => {
       // The default consumer name is "service/subject", and another subject may use the same ids.
       if (consumer.includes('/') && !consumer.endsWith(ending)) return [];
       const service = consumer.endsWith(ending) ? consumer.slice(0, -ending.length) : consumer;
-      return [{ kind: 'inbox', service, id, handledAt: toIsoTime(handledAtMs) }];
+      return [{ kind: 'inbox', service, id: mask.text(id), handledAt: toIsoTime(handledAtMs) }];
     }),
     ...parked.map(({ consumer, stream, key, version, parkedAtMs, attempts, lastError }): EventRecord => ({
       kind: 'parked',
       service: consumer,
       stream,
-      key,
+      key: mask.key(key),
       version,
       since: toIsoTime(parkedAtMs),
       attempts,
-      error: lastError,
+      error: mask.error(lastError),
     })),
     ...versions.map(({ consumer, stream, version }): EventRecord => ({
       kind: 'version',

@@ -5,6 +5,7 @@ import type { DirectoryReader } from './directory-reader.js';
 import type { ChannelList } from './channel-list.js';
 import type { EventView } from './event-view.js';
 import type { Instances } from './instances.js';
+import type { MaskReader } from './mask-reader.js';
 import type { Session } from './session.js';
 import type { Store } from './store.js';
 
@@ -17,6 +18,7 @@ export interface AdminContext {
   readonly directory: DirectoryReader;
   readonly stores: readonly Store[];
   readonly view: EventView;
+  readonly masks: MaskReader;
   readonly limits: Readonly<Record<keyof StanAdminLimits, number>>;
   /** True if the caller chose the client id. */
   readonly hasOwnClientId: boolean;

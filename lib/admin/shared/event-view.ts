@@ -4,31 +4,73 @@ import { parseDeadLetterPart } from '../../core/dead-letters/dead-letter-parts.j
 import {
   decodePayload,
   encodeDeadLetter,
+  encodeDoneMarker,
   encodePayload,
+  newerDeadLetterVersion,
   parseDeadLetter,
+  parseDoneMarker,
 } from '../../core/dead-letters/dead-letter.js';
-import { newerDeadLetterVersion } from '../../core/dead-letters/dead-letter.js';
+import type { DeadLetter } from '../../core/dead-letters/dead-letter.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import type { PayloadView } from '../api/common.js';
 import type { StanAdminRedaction } from '../api/options.js';
+import { EventMask } from './event-mask.js';
+import { replaceStrings } from './exact-json.js';
+import { HiddenValues } from './hidden-values.js';
+import { readPayload } from './payload.js';
 import { formatTraceUrl } from './trace-url.js';
-
-/** What replaces an error text if payloads are hidden, since it may quote one. */
-export const hiddenError = '[hidden]';
 
 type Headers = Readonly<Record<string, string>>;
 
-/** Applies `redact`, `limits.payloadBytes` and `traceUrl`. Everything that is searched or returned passes through it. */
+/**
+ * Applies `redact`, `limits.payloadBytes` and `traceUrl`. Everything that is searched or returned passes through it. A
+ * value that `redact` hides in an event is also hidden in that event's other fields, its errors and its keys.
+ */
 export class EventView {
+  /** For an event that could not be read in time. */
+  readonly strictMask: EventMask;
+
   constructor(
     private readonly redact: StanAdminRedaction | undefined,
     private readonly maxBytes: number,
     private readonly traceTemplate?: string,
-  ) {}
+  ) {
+    this.strictMask = new EventMask(redact, undefined, true);
+  }
 
-  headers(stored: Headers | string): Headers {
-    const headers = typeof stored === 'string' ? Object.fromEntries(decodeHeaders(stored)) : stored;
-    return this.redact?.headers(headers) ?? headers;
+  get hidesPayloads(): boolean {
+    return this.redact?.hidesPayloads === true;
+  }
+
+  /** Whether a mask depends on the payload of its event. */
+  get needsPayloads(): boolean {
+    return this.redact !== undefined && !this.hidesPayloads;
+  }
+
+  /** @param data - the stored payload, if it is available */
+  mask(data?: Buffer, headers: Headers | string = {}): EventMask {
+    const { redact } = this;
+    const shown = data === undefined ? undefined : redact?.payload(data);
+    if (redact === undefined || data === undefined || shown === undefined) return new EventMask(redact, undefined);
+    const values = findHiddenValues(data, shown);
+    const stored = toRecord(headers);
+    values.addRemoved(JSON.stringify(stored), JSON.stringify(redact.headers(stored)));
+    return new EventMask(redact, values);
+  }
+
+  maskDeadLetter(deadLetter: DeadLetter | undefined): EventMask {
+    if (this.redact === undefined || deadLetter === undefined) return this.mask();
+    return this.mask(decodePayload(deadLetter.payload), deadLetter.headers);
+  }
+
+  headers(stored: Headers | string, mask = this.mask()): Headers {
+    if (this.redact === undefined) return toRecord(stored);
+    return Object.fromEntries(
+      Object.entries(this.redact.headers(toRecord(stored))).map(([name, value]) => [
+        name,
+        name === 'key' ? mask.key(value) : mask.text(value),
+      ]),
+    );
   }
 
   /** The field `traceUrl` of an event, if it has a trace. */
@@ -38,28 +80,17 @@ export class EventView {
     return traceUrl === undefined ? {} : { traceUrl };
   }
 
-  get hidesErrors(): boolean {
-    return this.redact?.hidesErrors === true;
-  }
-
-  /** An error text as a search or the label of a group may see it. */
-  error(text: string): string {
-    return this.hidesErrors ? hiddenError : (this.redact?.error?.(text) ?? text);
-  }
-
   /** The whole payload after redaction; `undefined` if it is hidden. */
   data(stored: Buffer): Buffer | undefined {
     if (this.redact === undefined) return stored;
-    // A dead letter holds its event as a string, in which the hook would find no fields.
-    const deadLetter = parseDeadLetter(stored);
-    if (deadLetter === undefined) {
-      const isOpaque = parseDeadLetterPart(stored) !== undefined || newerDeadLetterVersion(stored) !== undefined;
-      return isOpaque ? undefined : this.redact.payload(stored);
-    }
-    const inner = this.data(decodePayload(deadLetter.payload));
-    if (inner === undefined) return undefined;
-    const headers = this.headers(deadLetter.headers ?? {});
-    return this.redact.payload(encodeDeadLetter({ ...deadLetter, headers, payload: encodePayload(inner) }));
+    const data = this.hidesPayloads ? undefined : this.redactEnclosed(stored);
+    const shown = data === undefined ? undefined : this.redact.payload(data);
+    if (data === undefined || shown === undefined || shown.equals(data)) return shown;
+    const values = findHiddenValues(data, shown);
+    const payload = readPayload(shown);
+    if (payload.kind === 'binary') return shown;
+    const replace = (text: string): string => values.replace(text);
+    return Buffer.from(payload.kind === 'json' ? replaceStrings(payload.text, replace) : replace(payload.text));
   }
 
   payload(stored: Buffer): PayloadView {
@@ -73,4 +104,35 @@ export class EventView {
       ? { text: new StringDecoder('utf8').write(shown), encoding: 'utf8', bytes, truncated }
       : { text: shown.toString('base64'), encoding: 'base64', bytes, truncated };
   }
+
+  /** A dead letter or a done marker holds its event as a string, in which the hook would find no fields. */
+  private redactEnclosed(stored: Buffer): Buffer | undefined {
+    const deadLetter = parseDeadLetter(stored);
+    if (deadLetter !== undefined) {
+      const inner = this.data(decodePayload(deadLetter.payload));
+      if (inner === undefined) return undefined;
+      const mask = this.maskDeadLetter(deadLetter);
+      const { name, message, stack } = deadLetter.error;
+      const error = { name, message: mask.error(message), ...(stack !== undefined && { stack: mask.error(stack) }) };
+      const headers = this.headers(deadLetter.headers ?? {}, mask);
+      return encodeDeadLetter({ ...deadLetter, error, headers, payload: encodePayload(inner) });
+    }
+    const marker = stored.includes('"isEdited"') ? parseDoneMarker(stored) : undefined;
+    if (marker?.payload !== undefined) {
+      const inner = this.data(decodePayload(marker.payload));
+      return inner === undefined ? undefined : encodeDoneMarker({ ...marker, payload: encodePayload(inner) });
+    }
+    const isOpaque = parseDeadLetterPart(stored) !== undefined || newerDeadLetterVersion(stored) !== undefined;
+    return isOpaque ? undefined : stored;
+  }
+}
+
+function findHiddenValues(stored: Buffer, shown: Buffer): HiddenValues {
+  const values = new HiddenValues();
+  if (!shown.equals(stored)) values.addRemoved(stored.toString(), shown.toString());
+  return values;
+}
+
+function toRecord(headers: Headers | string): Headers {
+  return typeof headers === 'string' ? Object.fromEntries(decodeHeaders(headers)) : headers;
 }

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { unescape } from 'node:querystring';
 import { redacted, redactJson, redactText } from './secret-values.js';
 
 const defaultNames = [
@@ -37,8 +38,9 @@ export class Redactor {
     return typeof value === 'string' ? this.redactText(value) : value;
   };
 
-  redactText(original: string): string {
-    const text = this.redactUrls(original);
+  /** @param depth - how many levels of percent-encoding were removed from the text */
+  redactText(original: string, depth = 0): string {
+    const text = this.redactUrls(original, depth);
     return this.isSecret(text) ? redactText(text, this.isSecret) : text;
   }
 
@@ -59,8 +61,8 @@ export class Redactor {
    * Parameters are found without a scheme, so that relative and nested URLs are covered. It also reads JSON text, in
    * which PHP escapes "/" and Go "&". A match never includes a quote or half of an escape.
    */
-  private redactUrls(original: string): string {
-    const text = original.replace(credentials, `$1${redacted}@`);
+  private redactUrls(original: string, depth = 0): string {
+    const text = this.redactEncoded(original, depth).replace(credentials, `$1${redacted}@`);
     let result = '';
     let copiedUpTo = 0;
     for (const { 0: start, 1: name = '', index } of text.matchAll(parameterName)) {
@@ -70,6 +72,16 @@ export class Redactor {
       if (parameterValue.test(text)) copiedUpTo = parameterValue.lastIndex;
     }
     return result + text.slice(copiedUpTo);
+  }
+
+  /** A parameter may hold another URL, a form or JSON. */
+  private redactEncoded(text: string, depth: number): string {
+    if (depth >= maxEncodingDepth || !text.includes('%')) return text;
+    return text.replace(urlComponent, (encoded) => {
+      const decoded = encoded.includes('%') ? unescape(encoded) : encoded;
+      const shown = decoded === encoded ? decoded : this.redactText(decoded, depth + 1);
+      return shown === decoded ? encoded : shown.split(redacted).map(encodeURIComponent).join(redacted);
+    });
   }
 
   private readonly isSecret = (name: string): boolean => {
@@ -83,6 +95,9 @@ const credentials = /(:(?:\\?\/){2}(?!\*{3}@)(?:[^\s"\\/?#:@]*:)?)(?:[^\s"\\/?#]
 const parameterName = /(?:[?&#]|\\u0026)([\w.-]+)=/g;
 /** It ends before the punctuation of the surrounding sentence. */
 const parameterValue = /(?:[^\s"\\&#]|\\\/)*(?:[^\s"\\&#'),;]|\\\/)/y;
+
+const urlComponent = /(?:[\w.~%+*!-]|\[redacted\])+/g;
+const maxEncodingDepth = 4;
 
 const errorFields = new Set(['message', 'cause', 'stack', 'error', 'finding', 'remedy', 'advice', 'warnings']);
 

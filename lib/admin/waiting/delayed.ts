@@ -61,5 +61,13 @@ export function toDelayedItem(
   { subject, id, dueAt, data, headerText }: ScheduledEvent,
   view: EventView,
 ): Api.DelayedItem {
-  return { source: 'broker', subject, id, dueAt, bytes: data.length, headers: view.headers(headerText) };
+  const mask = view.mask(data, headerText);
+  return {
+    source: 'broker',
+    subject,
+    id: mask.text(id),
+    dueAt,
+    bytes: data.length,
+    headers: view.headers(headerText, mask),
+  };
 }

@@ -5,13 +5,15 @@ import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';
 import type { AdminContext } from '../shared/context.js';
+import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
+import type { EventMask } from '../shared/event-mask.js';
 import { Failures } from '../shared/failures.js';
 import { toIsoTime } from '../shared/format.js';
 import type { Store } from '../shared/store.js';
 import { waitingRules } from './outbox.js';
 
 export class Parked implements Api.StanAdminParked {
-  constructor(private readonly context: Pick<AdminContext, 'stores' | 'directory'>) {}
+  constructor(private readonly context: Pick<AdminContext, 'stores' | 'directory' | 'masks'>) {}
 
   async list(query: Api.WaitingQuery = {}): Promise<Api.WaitingPage<Api.ParkedItem>> {
     is.assertArguments('parked.list', query, waitingRules);
@@ -28,7 +30,9 @@ export class Parked implements Api.StanAdminParked {
     );
     if (lists.length === 0) failures.throwIfAny();
     const entities = lists.flat().sort((one, other) => one.sinceMs - other.sinceMs);
-    return { ...is.slicePage(entities.map(toItem), query), sources: lists.length, unavailable: failures.list };
+    const page = is.slicePage(entities, query);
+    const items = await this.context.masks.map(page.items, toItem);
+    return { ...page, items, sources: lists.length, unavailable: failures.list };
   }
 
   async retry(request: Api.ParkedRequest): Promise<ActionResult> {
@@ -59,10 +63,11 @@ export class Parked implements Api.StanAdminParked {
   private async find({ service, stream, key }: Api.ParkedRequest): Promise<FoundEntity> {
     const failures = new Failures();
     const search = async (consumer: string): Promise<FoundEntity[]> => {
-      const entity = { consumer, stream, key };
       const found = await failures.readStores(this.context.stores, async (store) => {
-        const [parked] = await store.read((admin) => admin.listParked(entity, 1));
-        return parked === undefined ? undefined : { store, entity, expected: parked.expected, version: parked.version };
+        const parked = await findEntity(store, { consumer, stream, key });
+        if (parked === undefined) return undefined;
+        const { expected, version } = parked;
+        return { store, entity: { consumer, stream, key: parked.key }, expected, version };
       });
       return found.slice(0, 1);
     };
@@ -85,6 +90,17 @@ export class Parked implements Api.StanAdminParked {
   }
 }
 
+/** The key may be the alias of a hidden one, which only a scan can resolve. */
+async function findEntity(store: Store, { key, ...scope }: EntityName): Promise<ParkedEntity | undefined> {
+  if (!isKeyAlias(key)) return (await store.read((admin) => admin.listParked({ ...scope, key }, 1)))[0];
+  const entities = await store.read((admin) => admin.listParked(scope, maxScannedEntities));
+  const [found, other] = entities.filter((entity) => toKeyAlias(entity.key) === key);
+  if (other === undefined) return found;
+  throw new AdminError('STAN_REJECTED', `several keys are shown as ${key}: pass the key itself; nothing was changed`);
+}
+
+const maxScannedEntities = 100_000;
+
 interface FoundEntity extends Pick<ParkedEntity, 'expected' | 'version'> {
   readonly store: Store;
   readonly entity: EntityName;
@@ -93,7 +109,9 @@ interface FoundEntity extends Pick<ParkedEntity, 'expected' | 'version'> {
 const entityRules = { service: is.required(is.text), stream: is.required(is.text), key: is.required(is.text) };
 const itemKeys = ['state', 'expected', 'version', 'subject', 'attempts', 'error', 'parked', 'since'];
 
-function toItem({ consumer, lastError, sinceMs, ...entity }: ParkedEntity): Api.ParkedItem {
-  const state = entity.version > entity.expected ? 'missing' : entity.attempts > 0 ? 'failing' : 'due';
-  return { service: consumer, ...entity, state, error: lastError, since: toIsoTime(sinceMs) };
+function toItem(entity: ParkedEntity, mask: EventMask): Api.ParkedItem {
+  const { consumer: service, stream, subject, expected, version, attempts, parked } = entity;
+  const state = version > expected ? 'missing' : attempts > 0 ? 'failing' : 'due';
+  const [key, error, since] = [mask.key(entity.key), mask.error(entity.lastError), toIsoTime(entity.sinceMs)];
+  return { service, stream, key, state, expected, version, subject, attempts, error, parked, since };
 }

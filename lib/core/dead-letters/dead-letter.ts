@@ -283,6 +283,8 @@ export interface DoneMarker {
   readonly after?: number | undefined;
   /** True if its payload was changed before it was sent. */
   readonly isEdited?: boolean;
+  /** The edited payload, unless it is too large. Absent in markers of earlier releases. */
+  readonly payload?: DeadLetter['payload'] | undefined;
   /** When, ISO 8601. */
   readonly at: string;
   /** Who, as `user@host`. */
@@ -299,7 +301,9 @@ export function encodeDoneMarker(marker: DoneMarker): Buffer {
 export function parseDoneMarker(bytes: Uint8Array): DoneMarker | undefined {
   try {
     const value: unknown = decodeJson(bytes);
-    return isDoneMarker(value) ? value : undefined;
+    if (!isDoneMarker(value)) return undefined;
+    // A malformed optional field must not reopen the dead letter.
+    return value.payload === undefined || isPayload(value.payload) ? value : { ...value, payload: undefined };
   } catch {
     // Not JSON, so not a marker. The command lists such messages as unreadable.
     return undefined;

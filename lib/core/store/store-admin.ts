@@ -33,6 +33,8 @@ export interface ParkedEntity extends EntityName {
   readonly expected: number;
   readonly version: number;
   readonly subject: string;
+  /** Lets the dashboard read the event, to hide its redacted values in `key` and `lastError`. */
+  readonly sequence?: number | undefined;
   readonly attempts: number;
   readonly lastError: string | undefined;
   readonly parked: number;

@@ -25,7 +25,9 @@ const periods = { '': 'Any time', '1h': 'The last hour', '1d': 'The last day', '
 
 export function FindScreen({ filters }: { filters: Filters }): VNode {
   const { info, overview } = useSession();
-  const names = (Object.keys(selectors) as Selector[]).filter((name) => info.payloads || name !== 'where');
+  const names = (Object.keys(selectors) as Selector[]).filter(
+    (name) => info.payloads || name === 'id' || name === 'sequence',
+  );
   const { subject, since, cursor } = filters;
   const selector = names.find((name) => filters[name] !== undefined) ?? 'id';
   const query = { subject, [selector]: filters[selector], since };

@@ -1,7 +1,7 @@
 import pLimit from 'p-limit';
 import { StanAdmin } from '../../admin/index.js';
 import type { DeadLetterCause, Overview, StanAdminOptions } from '../../admin/index.js';
-import { hiddenError } from '../../admin/shared/event-view.js';
+import { hiddenError } from '../../admin/shared/event-mask.js';
 import { Redactor } from '../../admin/shared/redactor.js';
 import { isObject } from '../../core/options/rules.js';
 import { isDoneWithin, systemClock } from '../../core/util/clock.js';
@@ -54,12 +54,13 @@ export class DashboardApi {
       limits: { ...limits, ...admin.limits },
       redact: {
         payload(data) {
-          const shown = payloads ? own.payload(data) : undefined;
+          const shown = own.payload(data);
           return shown === undefined ? undefined : redactor.redactPayload(shown);
         },
         headers: (headers) => redactor.redactHeaders(own.headers(headers)),
         error: (text) => redactor.redactText(text),
-        hidesErrors: !payloads,
+        hidesPayloads: !payloads,
+        isStrict: redact.length > 0 || admin.redact !== undefined,
       },
     });
     this.info = { driver: this.admin.driver, payloads, stores: admin.stores?.length ?? 0 };

@@ -76,6 +76,7 @@ async function listParked(
           sinceMs: { $min: '$parkedAtMs' },
           version: { $first: '$version' },
           subject: { $first: '$subject' },
+          sequence: { $first: '$sequence' },
           attempts: { $first: '$attempts' },
           lastError: { $first: '$lastError' },
         },

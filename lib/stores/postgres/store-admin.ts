@@ -44,7 +44,8 @@ async function listParked(
     value === undefined ? [] : `p.${column} = $${values.push(value)}`,
   );
   const rows = await query(
-    `SELECT consumer, stream, key, v.version + 1 AS expected, e.parked, e.since, p.version, p.channel, p.attempts, p.last_error
+    `SELECT consumer, stream, key, v.version + 1 AS expected, e.parked, e.since, p.version, p.channel, p.attempts, p.last_error,
+            p.sequence
        FROM (SELECT consumer, stream, key, count(*) AS parked, min(parked_at) AS since, min(version) AS lowest
                FROM ${tables}.parked GROUP BY consumer, stream, key) AS e
        JOIN ${tables}.parked AS p USING (consumer, stream, key)
@@ -54,11 +55,12 @@ async function listParked(
     values,
   );
   return rows.map((row) => {
-    const [version, channel, attempts, lastError] = getCells(row).slice(6);
+    const [version, channel, attempts, lastError, sequence] = getCells(row).slice(6);
     return {
       ...toGap(row),
       version: Number(version),
       subject: toText(channel),
+      sequence: Number(sequence),
       attempts: Number(attempts),
       lastError: typeof lastError === 'string' ? lastError : undefined,
     };

@@ -30,6 +30,12 @@ describe('Redactor', () => {
     ['https://host/a?X-Amz-Signature=hunter2', 'https://host/a?X-Amz-Signature=[redacted]'],
     ['/cb?token=hunter2&id=1', '/cb?token=[redacted]&id=1'],
     ['/login?next=/cb?token=hunter?key=2', '/login?next=/cb?token=[redacted]'],
+    [
+      '/in?next=https%3A%2F%2Fa%2F%3Ftoken%3Dhunter2%26b%3D2&c=1',
+      '/in?next=https%3A%2F%2Fa%2F%3Ftoken%3D[redacted]%26b%3D2&c=1',
+    ],
+    ['/a?b=%2Fc%3Fd%3D%252Fe%253Fsig%253Dhunter2', '/a?b=%2Fc%3Fd%3D%252Fe%253Fsig%253D[redacted]'],
+    ['/a?b=ftp%3A%2F%2Fann%3Ahunter2%40host&c=100%25%zz', '/a?b=ftp%3A%2F%2Fann%3A[redacted]%40host&c=100%25%zz'],
     ['(host/cb#access_token=hunter),2);', '(host/cb#access_token=[redacted]);'],
     [String.raw`https:\/\/host\/?a=1\u0026key=hunter\/2`, String.raw`https:\/\/host\/?a=1\u0026key=[redacted]`],
   ])('hides the secret in %s, in payloads, headers and errors', (url, shown) => {
@@ -105,7 +111,7 @@ describe('Redactor', () => {
     expect(redactor.redactErrors('message', text)).toBe(text);
   });
 
-  it.each(['token ', '"token"', '"value":"', '\\', 'token=[', 'token: )', ')', ' ', 'token"'])(
+  it.each(['token ', '"token"', '"value":"', '\\', 'token=[', 'token: )', ')', ' ', 'token"', '%25'])(
     'redacts a megabyte of %j without quadratic time',
     (part) => expect(redact(`token: a${part.repeat(1e6 / part.length)}x`)).toMatch(/^token: \[redacted\]/),
   );

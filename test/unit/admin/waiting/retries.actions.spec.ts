@@ -1,5 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { AdminContext } from '../../../../lib/admin/shared/context.js';
+import { EventView } from '../../../../lib/admin/shared/event-view.js';
+import { MaskReader } from '../../../../lib/admin/shared/mask-reader.js';
 import { Retries } from '../../../../lib/admin/waiting/retries.js';
 import type { RetryRecord, StoredRetry } from '../../../../lib/core/driver/waiting-stream.js';
 import { StanClosedError } from '../../../../lib/core/errors/connection.js';
@@ -50,6 +52,7 @@ function createRetries(events: readonly WaitingEvent[], { timeMs = Infinity, thr
     directory: { read: async () => ({ list: () => [], resolve: () => target }) },
     channelList: { read: async () => [{ subscriptions: [{ queueGroup: service }] }] },
     instances: { endThrottles },
+    masks: new MaskReader(undefined as never, new EventView(undefined, Infinity)),
     limits: { timeMs },
   } as unknown as AdminContext;
   return { retries: new Retries(context), redelivered, log, endThrottles };

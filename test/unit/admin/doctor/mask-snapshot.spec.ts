@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
-import { hideErrors } from '../../../../lib/admin/doctor/hide-errors.js';
+import { maskSnapshot } from '../../../../lib/admin/doctor/mask-snapshot.js';
 import { examine } from '../../../../lib/admin/doctor/rules.js';
+import { EventView } from '../../../../lib/admin/shared/event-view.js';
+import { MaskReader } from '../../../../lib/admin/shared/mask-reader.js';
 
 const error = 'S3CR3T';
 const where = { service: 'orders', subject: 'paid' };
@@ -19,11 +21,12 @@ const snapshot = {
   ],
   retries: new Map([['a', { count: 1, newest: { ...where, error } }]]),
   outboxes: [{ service: 'orders', waiting: 0, refused: 1, later: 0, oldestMs: 0, error }],
-  parked: [{ consumer: 'orders', stream: 'a', key: 'b', version: 1, attempts: 1, ageMs: 1, lastError: error }],
+  parked: [{ consumer: 'orders', stream: 'a', key: error, version: 1, attempts: 1, ageMs: 1, lastError: error }],
 } as never;
 
-it('removes every error text from a snapshot, and keeps its findings', () => {
-  const hidden = hideErrors(snapshot);
+it('without payloads, removes every error text and key from a snapshot, and keeps its findings', async () => {
+  const view = new EventView({ payload: (data) => data, headers: (headers) => headers, hidesPayloads: true }, 1);
+  const hidden = await maskSnapshot({ view, masks: new MaskReader(undefined as never, view) }, snapshot);
   expect(JSON.stringify(examine(snapshot))).toContain(error);
   expect(JSON.stringify([hidden, [...hidden.retries!], examine(hidden)])).not.toContain(error);
   expect(examine(hidden).map(({ rule }) => rule)).toEqual(examine(snapshot).map(({ rule }) => rule));

@@ -1,0 +1,75 @@
+import type { RunningInstance } from '../../core/instances/instance-query.js';
+import { summarizeProblem } from '../../core/reports/problems.js';
+import type { AdminContext } from '../shared/context.js';
+import { hiddenError } from '../shared/event-mask.js';
+import type { EventMask } from '../shared/event-mask.js';
+import type { Snapshot } from './snapshot.js';
+
+type Context = Pick<AdminContext, 'view' | 'masks'>;
+
+/** Hides redacted values in the errors and keys of services, before findings and rows quote them. */
+export async function maskSnapshot(context: Context, snapshot: Snapshot): Promise<Snapshot> {
+  const { view, masks } = context;
+  const newest = [...(snapshot.retries ?? [])].flatMap(([key, retries]) =>
+    retries.newest === undefined ? [] : [{ ...retries.newest, entry: [key, retries] as const }],
+  );
+  const [failing, instances, retries, parked] = await Promise.all([
+    snapshot.failing && masks.map(snapshot.failing, maskError),
+    snapshot.instances && Promise.all(snapshot.instances.map((instance) => maskInstance(context, instance))),
+    masks.map(
+      newest,
+      ({ entry: [key, found], ...record }, mask) => [key, { ...found, newest: maskError(record, mask) }] as const,
+    ),
+    maskParked(context, snapshot.parked ?? []),
+  ]);
+  // The broker's refusal of an outbox event quotes no payload.
+  const outboxes = snapshot.outboxes?.map((outbox) =>
+    view.hidesPayloads && outbox.error !== undefined ? { ...outbox, error: hiddenError } : outbox,
+  );
+  return {
+    ...snapshot,
+    failing,
+    instances,
+    retries: new Map([...(snapshot.retries ?? []), ...retries]),
+    outboxes,
+    parked,
+  };
+}
+
+function maskError<Failure extends { readonly error: string }>(failure: Failure, mask: EventMask): Failure {
+  return { ...failure, error: mask.error(failure.error) };
+}
+
+/** The cause of a problem is one sentence. If it cannot be shown, it is reduced to what health shows. */
+async function maskInstance({ view, masks }: Context, instance: RunningInstance): Promise<RunningInstance> {
+  const problems = await masks.map(instance.problems ?? [], (problem, mask) => {
+    const { kind = 'problem' } = problem;
+    const cause = view.hidesPayloads || kindsWithEvents.includes(kind) ? mask.error(problem.cause) : problem.cause;
+    const summary = `${summarizeProblem({ ...problem, kind })}: see the service's log`;
+    return { ...problem, cause: cause === hiddenError ? summary : cause };
+  });
+  const handlers = instance.handlers?.map((handler) =>
+    handler.throttle === undefined ? handler : { ...handler, throttle: maskError(handler.throttle, view.mask()) },
+  );
+  return { ...instance, handlers, problems };
+}
+
+/** The problems that may quote the key or the error of an event. */
+const kindsWithEvents = ['stall', 'missing-version', 'rate-limiter', 'store', 'dead-letters', 'backlog'];
+
+type Parked = NonNullable<Snapshot['parked']>;
+
+/** Findings name only the oldest entity of each kind, so the events of the others are not read. */
+async function maskParked({ view, masks }: Context, parked: Parked): Promise<Parked> {
+  const hide = (entity: Parked[number], mask: EventMask): Parked[number] => ({
+    ...entity,
+    key: mask.key(entity.key),
+    lastError: mask.error(entity.lastError),
+  });
+  const kinds = Map.groupBy(parked, ({ consumer, stream, subject, version, expected, attempts }) =>
+    JSON.stringify([consumer, stream, subject, version > expected, attempts > 0]),
+  );
+  const oldest = [...kinds.values()].flatMap((entities) => entities.slice(0, 1));
+  const masked = new Map(await masks.map(oldest, (entity, mask) => [entity, hide(entity, mask)] as const));
+  return parked.map((entity) => masked.get(entity) ?? hide(entity, view.strictMask));
+}
