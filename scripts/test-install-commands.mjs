@@ -1,8 +1,8 @@
-// Runs each `npm i` command of the manual in a fresh app that has the package, followed by `npm ci`. That refuses a lock
-// file with conflicting peers, which `npm i` may write with only a warning. A last app gets all commands for the newest
-// Nest, like one that follows several guides. Needs the npm registry.
+// Runs each `npm i` command of the manual in a fresh app, adds the package, and then runs `npm ci`. That refuses a
+// lock file with conflicting peers, which `npm i` may write with only a warning. A last app gets all commands for the
+// newest Nest, like one that follows several guides. Needs the npm registry.
 //
-// `--tarball FILE` takes a package packed before.
+// `--tarball FILE` takes a package packed before. `--only REGEXP` selects apps by their titles.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, globSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { parseArgs } from 'node:util';
 import { stacks } from './stacks.mjs';
 
 const root = join(import.meta.dirname, '..');
-const { values } = parseArgs({ options: { tarball: { type: 'string' } } });
+const { values } = parseArgs({ options: { tarball: { type: 'string' }, only: { type: 'string', default: '' } } });
 const env = { ...process.env, npm_config_legacy_peer_deps: 'false', npm_config_prefer_offline: 'true' };
 
 using work = mkdtempDisposableSync(join(tmpdir(), 'nestjs-stan-installs-'));
@@ -40,6 +40,7 @@ function getNestVersion(command) {
 }
 
 function testApp(title, nest, installs) {
+  if (!new RegExp(values.only).test(title)) return;
   using app = mkdtempDisposableSync(join(work.path, 'app-'));
   const dependencies = {
     ...Object.fromEntries(['common', 'core', 'platform-express', 'testing'].map((name) => [`@nestjs/${name}`, nest])),
@@ -48,7 +49,7 @@ function testApp(title, nest, installs) {
   };
   writeFileSync(join(app.path, 'package.json'), JSON.stringify({ name: 'an-app', private: true, dependencies }));
   for (const path of ['nestjs-stan-0.tgz', 'vendor/nestjs-stan.tgz']) cpSync(tarball, join(app.path, path));
-  for (const command of ['npm i ./nestjs-stan-0.tgz', ...installs, 'npm ci']) {
+  for (const command of [...installs, 'npm i ./nestjs-stan-0.tgz', 'npm ci']) {
     const options = { cwd: app.path, env, encoding: 'utf8', timeout: 900_000 };
     const { status, stdout, stderr } = spawnSync('bash', ['-c', command], options);
     if (status === 0) continue;
