@@ -57,6 +57,8 @@ export interface DeadLetterSummary {
   readonly queue: string;
   readonly sequence: number;
   readonly state: DeadLetterState;
+  /** Set if it was replayed with an edited payload. */
+  readonly isEdited?: true | undefined;
   readonly service: string;
   readonly handler: string;
   /** The subject and sequence of the event. */
@@ -83,6 +85,8 @@ export interface DeadLetterDetails extends DeadLetterSummary {
   readonly payload: PayloadView;
   /** With the option `traceUrl`, if the event was published with a trace. */
   readonly traceUrl?: string;
+  /** What an edited replay has sent. Omitted if that was too large to record, or sent by an earlier release. */
+  readonly editedPayload?: PayloadView | undefined;
   /** Who replayed or dropped it. `to` is the subject of the replay. */
   readonly done?: { readonly at: string; readonly by: string; readonly to?: string | undefined } | undefined;
 }
@@ -143,6 +147,11 @@ export interface DeadLetterReplayRequest extends DeadLetterActionRequest {
    * @defaultValue 'handler'
    */
   readonly target?: 'handler' | 'subject' | undefined;
+  /**
+   * An edit of the `payload.text` of `entry()`, to send instead of the original. JSON must stay valid, and a redacted field
+   * keeps its stored value unless it is replaced. Needs exactly one of `sequences`.
+   */
+  readonly payload?: string | undefined;
   /** Returns the payload to send instead of the original. Needs exactly one of `sequences`. */
   readonly edit?:
     ((payload: Buffer, event: { subject: string; maxBytes: number }) => Buffer | Promise<Buffer>) | undefined;
@@ -162,12 +171,21 @@ export interface DeadLetterActionResult extends ActionResult {
  */
 export interface DeadLetterReplayOutcome {
   readonly handled: number;
+  /** Those that were acked without a run of the handler, as far as the running instances know. Omitted if none was. */
+  readonly skipped?: Partial<Readonly<Record<ReplaySkipReason, number>>> | undefined;
   /** These are dead letters again, under a new sequence. */
   readonly failedAgain: number;
   readonly pending: number;
   /** The queue groups that the pending replays wait for. Omitted if none is pending. */
   readonly pendingGroups?: readonly string[] | undefined;
 }
+
+/**
+ * `stale`: its version was already applied or skipped. `duplicate`: its id is in the inbox. `parked`: it waits for an
+ * earlier version.
+ * @publicApi
+ */
+export type ReplaySkipReason = 'stale' | 'duplicate' | 'parked';
 
 /**
  * A dead letter that was replayed or dropped.

@@ -1,5 +1,6 @@
 import type { Page, PageQuery, PayloadView, UnavailableSource } from './common.js';
-import type { DeadLetterCause, DeadLetterState, DeadLetterSummary } from './dead-letters.js';
+import type { DeadLetterCause, DeadLetterState, DeadLetterSummary, ReplaySkipReason } from './dead-letters.js';
+import type { Pause } from './overview.js';
 import type { DelayedItem, OutboxItem } from './waiting.js';
 
 /**
@@ -90,7 +91,7 @@ export interface FoundEvent {
 }
 
 /**
- * - `not-sent`: the subscription has not reached the event.
+ * - `not-sent`: the subscription has not reached the event, or was paused before it.
  * - `never-sent`: the subscription started after the event.
  * - `sent`: handled or still unacked; neither the broker nor an instance reports which.
  * - `failing`: an instance reports that its handler fails, or it waits for a retry.
@@ -127,6 +128,10 @@ export interface EventAtService {
   readonly lastSent: number;
   readonly unacked: number;
   readonly offline: boolean;
+  /** Set if the subscription is paused, which also makes the broker report it as `offline`. */
+  readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;
+  /** Set for `handled-after-replay` if a running instance reports that it has acked the replay without a run. */
+  readonly skipped?: ReplaySkipReason | undefined;
   /**
    * Set for `sent`, `acked` and `handled` if the broker does not record where the subscription started, as on STAN. The
    * service never got the event if it subscribed later and did not start from the first event.
@@ -147,6 +152,8 @@ export interface EventDeadLetter {
   readonly sequence: number;
   readonly service: string;
   readonly state: DeadLetterState;
+  /** Set if it was replayed with an edited payload. */
+  readonly isEdited?: true | undefined;
   readonly error: DeadLetterCause;
 }
 

@@ -108,6 +108,8 @@ export interface SubscriptionOverview extends ServiceLag, HandlerTiming {
   readonly isLeftover?: true;
   /** Set if it is paused and has no durable, so that the broker cannot count its backlog. */
   readonly isUnsubscribed?: true;
+  /** Set if it has no durable, as with `broadcast()`, so that it loses its position when its instances stop. */
+  readonly isTemporary?: true;
   /** Set if it delivers replayed dead letters to the service's handlers. */
   readonly isReplay?: true;
   /** The value for `durable` in `forget()`. Set for a durable that no instance reads. */

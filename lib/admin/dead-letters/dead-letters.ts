@@ -11,6 +11,7 @@ import { chooseEntry, splitSelection } from './choose-queue.js';
 import type { GroupLabel } from './dead-letter-entry.js';
 import type { DeadLetterIndexes, IndexEntry } from './dead-letter-index.js';
 import { DeadLetterQueue } from './dead-letter-queue.js';
+import { applyEdit } from './edited-payload.js';
 import { otherGroup } from './groups.js';
 import { resolveQueues } from './resolve-queue.js';
 import { assertClearSelection, toSequenceFilter } from './select-entries.js';
@@ -86,14 +87,19 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
   }
 
   async replay(request: Api.DeadLetterReplayRequest): Promise<Api.DeadLetterActionResult> {
-    const rules = { ...actionRules, target: is.oneOf('handler', 'subject'), edit: is.callback };
+    const rules = { ...actionRules, target: is.oneOf('handler', 'subject'), edit: is.callback, payload: is.text };
     is.assertRequest('deadLetters.replay', request, rules);
-    if (request.edit !== undefined && request.sequences?.length !== 1)
+    const { payload } = request;
+    if (payload !== undefined && request.edit !== undefined)
+      throw new AdminError('STAN_REJECTED', 'pass either "payload" or "edit"; nothing was sent');
+    const edit =
+      payload === undefined ? request.edit : (stored: Buffer) => applyEdit(stored, payload, this.context.view);
+    if (edit !== undefined && request.sequences?.length !== 1)
       throw new AdminError(
         'STAN_REJECTED',
-        '"edit" works on one dead letter, so "sequences" must have exactly one item; nothing was sent',
+        `"${payload === undefined ? 'edit' : 'payload'}" works on one dead letter, so "sequences" must have exactly one item; nothing was sent`,
       );
-    return this.settle('replay', request);
+    return this.settle('replay', { ...request, edit });
   }
 
   async outcome(query: Parameters<Api.StanAdminDeadLetters['outcome']>[0]): Promise<Api.DeadLetterReplayOutcome> {
@@ -120,7 +126,16 @@ export class DeadLetters implements Api.StanAdminDeadLetters {
     const waiting = outcomes.flatMap((outcome) => [...outcome.pending]);
     const pending = waiting.reduce((sum, [, count]) => sum + count, 0);
     const pendingGroups = [...new Set(waiting.map(([name]) => name))].sort();
-    return { handled: last.size - failedAgain - pending, failedAgain, pending, ...(pending > 0 && { pendingGroups }) };
+    const reasons = outcomes.flatMap((outcome) => outcome.skipped);
+    const skipped: Partial<Record<Api.ReplaySkipReason, number>> = {};
+    for (const reason of reasons) skipped[reason] = (skipped[reason] ?? 0) + 1;
+    return {
+      handled: last.size - failedAgain - pending - reasons.length,
+      ...(reasons.length > 0 && { skipped }),
+      failedAgain,
+      pending,
+      ...(pending > 0 && { pendingGroups }),
+    };
   }
 
   async drop(request: Api.DeadLetterActionRequest): Promise<Api.DeadLetterActionResult> {

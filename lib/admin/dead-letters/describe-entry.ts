@@ -16,6 +16,7 @@ export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterS
   const mask = view.maskDeadLetter(deadLetter);
   return {
     ...common,
+    ...(done?.isEdited === true && { isEdited: true }),
     service,
     handler,
     subject,
@@ -37,6 +38,7 @@ export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterD
     stack: mask.error(deadLetter?.error.stack),
     headers: view.headers(deadLetter?.headers ?? {}, mask),
     payload: view.payload(getPayload(entry)),
+    ...(done?.payload !== undefined && { editedPayload: view.payload(decodePayload(done.payload)) }),
     ...view.traceLink(deadLetter?.headers ?? {}),
     done: done === undefined ? undefined : { at: done.at, by: done.by, to: done.to },
   };

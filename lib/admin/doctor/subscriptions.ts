@@ -68,12 +68,26 @@ export async function describeSubscriptions(
     const flags = {
       ...(queue !== undefined && snapshot.deadLetters.has(queue) && { isReplay: true as const }),
       ...(unsubscribed.includes(row) && { isUnsubscribed: true as const }),
+      ...(!subscription.isDurable && { isTemporary: true as const }),
     };
+    const held = state === 'paused' ? countHeld(subscription, instances, failing) : 0;
+    const counts = { behind: lag.behind + held, unacked: lag.unacked - held };
     return {
       channel,
       subscription,
       state,
-      details: { ...lag, ...timing, instances, failing, failingEvents, received, ...leftover, ...removable, ...flags },
+      details: {
+        ...lag,
+        ...counts,
+        ...timing,
+        instances,
+        failing,
+        failingEvents,
+        received,
+        ...leftover,
+        ...removable,
+        ...flags,
+      },
     };
   });
   rows.sort(
@@ -92,6 +106,17 @@ export async function describeSubscriptions(
     const pause = stored === undefined ? onServer : { by: stored.by, at: stored.at, until: stored.until };
     return { ...details, state, oldestAt: oldest?.toISOString(), pause };
   });
+}
+
+/** STAN keeps sending to a paused instance until its running handlers have ended. Those events wait like unsent ones. */
+function countHeld(
+  { unacked, isOffline, deliveries }: SubscriptionDetails,
+  instances: readonly SubscriptionInstance[],
+  failing: number,
+): number {
+  const isJetStream = deliveries !== undefined;
+  const running = isOffline ? 0 : instances.reduce((sum, instance) => sum + instance.running, 0);
+  return isJetStream ? 0 : Math.max(0, unacked - running - failing);
 }
 
 /** A pause closes a subscription, and the broker keeps nothing of it unless it has a durable. */

@@ -30,7 +30,7 @@ export class EventMatcher {
     if (where !== undefined && value === undefined)
       throw new InvalidOptionError('where', 'field=value', where, { owner });
     this.header = id !== undefined ? ['id', id] : key !== undefined ? ['key', key] : undefined;
-    this.field = value === undefined ? undefined : { path, matches: createFieldMatcher(value) };
+    this.field = value === undefined ? undefined : { path: path.trim(), matches: createMatcher(value, where) };
   }
 
   get needsPayload(): boolean {
@@ -57,6 +57,15 @@ export class EventMatcher {
     if (isUnreadable(payload)) this.unreadable += 1;
     return payload.kind === 'json' && this.field.matches(getField(payload.value, this.field.path));
   }
+}
+
+/** People write `name = Ann` and `name="Ann"` too. An id is taken literally. */
+function createMatcher(value: string, where: string | undefined): (field: unknown) => boolean {
+  const trimmed = value.trim();
+  const quoted = /^(["'])(.*)\1$/s.exec(trimmed)?.[2];
+  const matchers = (where === undefined ? [value] : [...new Set([value, trimmed])]).map(createFieldMatcher);
+  return (field) =>
+    (where !== undefined && quoted !== undefined && field === quoted) || matchers.some((matches) => matches(field));
 }
 
 export const fieldQuery = /^([^=]+)=(.*)$/s;

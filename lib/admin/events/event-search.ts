@@ -1,5 +1,6 @@
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import { listSchedules } from '../../drivers/jetstream/delayed/list-schedules.js';
 import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
 import type { EventPage, EventQuery, FoundEvent } from '../api/events.js';
@@ -11,12 +12,14 @@ import type { StoredMessage } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
 import { Failures } from '../shared/failures.js';
+import { isToolReader } from '../shared/internal-subscriptions.js';
 import type { Store } from '../shared/store.js';
 import { toDelayedItem } from '../waiting/delayed.js';
 import { listOutbox, toOutboxItem } from '../waiting/outbox.js';
 import { EventMatcher } from './event-matcher.js';
 import { readRecords } from './event-records.js';
 import { EventTracer } from './event-tracer.js';
+import { findPause } from './find-pause.js';
 import { searchDeadLetters } from './search-dead-letters.js';
 
 /** The steps of one search for events, which share its deadline, counts and warnings. */
@@ -53,7 +56,16 @@ export class EventSearch {
   ): Promise<FoundEvent[]> {
     const { context, query, failures, deadline } = this;
     if (events.length === 0) return [];
+    const directory = await context.directory.read({ channels });
+    // A pause matters only if events are waiting, and the user may lack the permission to read it.
+    const waiting = channel.subscriptions.filter((one) => !isToolReader(one) && (one.isOffline || one.total > 0));
+    const pauses = await inParallel(
+      waiting,
+      8,
+      async (one) => [one, await findPause(context.session, directory, one).catch(() => undefined)] as const,
+    );
     const tracer = new EventTracer(context, this.indexes, {
+      pauses: new Map(pauses),
       channel,
       channels,
       failures,
@@ -61,9 +73,8 @@ export class EventSearch {
       queue: query.queue,
     });
     const services = [...new Set(channel.subscriptions.map(getServiceName))];
-    const [traced, directory, records] = await Promise.all([
+    const [traced, records] = await Promise.all([
       tracer.trace(events),
-      context.directory.read({ channels }),
       failures.readStores(context.stores, (store) =>
         readRecords(store, events, { services, view: context.view, entity: query.entity }),
       ),

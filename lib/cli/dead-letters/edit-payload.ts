@@ -7,6 +7,7 @@ import { readVariable } from '../../core/environment/environment.js';
 import { errorText } from '../../core/errors/describe.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, UsageError } from '../shared/cli-io.js';
+import { compactJson } from '../../admin/dead-letters/edited-payload.js';
 import { isTooDeepToPrint, replaceWhitespace, stringifyExactly } from '../../admin/shared/exact-json.js';
 import { readPayload } from '../../admin/shared/payload.js';
 import { decodeUtf8 } from '../../core/util/utf8.js';
@@ -94,20 +95,6 @@ function decodeSaved(saved: Buffer): string | undefined {
   } catch {
     return undefined;
   }
-}
-
-function compactJson(text: string): string {
-  try {
-    JSON.parse(text);
-  } catch (cause) {
-    throw new CommandError(
-      `the edited payload is not valid JSON, unlike the original: ${errorText(cause)}; nothing was sent`,
-      {
-        cause,
-      },
-    );
-  }
-  return replaceWhitespace(text, '');
 }
 
 /** Leaves the text as it is if serializing it again would change more than whitespace, such as escapes or key order. */

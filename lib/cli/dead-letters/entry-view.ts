@@ -56,7 +56,8 @@ export function describeEntry(entry: StoredDeadLetter, now: Date, withState = tr
     ['payload', `${decodePayload(deadLetter.payload).length} bytes, as ${deadLetter.payload.encoding}`],
   );
   const cause = deadLetter.error.stack ?? `${deadLetter.error.name}: ${deadLetter.error.message}`;
-  return `${toTable(rows)}\n\n${printableLines(deadLetter.payload.data)}\n\n${cause.split(causePrefix).map(printableStack).join(causePrefix)}`;
+  const sent = done?.payload === undefined ? '' : `\n\nreplayed as:\n${printableLines(done.payload.data)}`;
+  return `${toTable(rows)}\n\n${printableLines(deadLetter.payload.data)}${sent}\n\n${cause.split(causePrefix).map(printableStack).join(causePrefix)}`;
 }
 
 function headerRows({ headers = {} }: DeadLetter): [string, string][] {

@@ -8,7 +8,7 @@ import type {
 } from '../../admin/index.js';
 import { formatTime } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
-import { formatAge, formatCount, formatGroup } from '../../core/util/format.js';
+import { formatAge, formatCount, formatGroup, skipReasons } from '../../core/util/format.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printMessage } from '../shared/cli-io.js';
 import { toPayloadJson } from '../shared/events.js';
@@ -106,9 +106,10 @@ function describeService(at: EventAtService): string {
   return `${formatGroup(at)}: ${state}${pattern}${caveat}`;
 }
 
-function describeState({ state, lastSent, unacked, offline, failure }: EventAtService): string {
+function describeState({ state, lastSent, unacked, offline, pause, skipped, failure }: EventAtService): string {
   switch (state) {
     case 'not-sent':
+      if (pause !== undefined) return `waiting: it is paused${pause.by === undefined ? '' : ` by ${pause.by}`}`;
       return `not sent yet: it is at ${lastSent}${offline ? ', and offline' : ''}`;
     case 'never-sent':
       return 'never sent: its subscription started after this event';
@@ -125,7 +126,9 @@ function describeState({ state, lastSent, unacked, offline, failure }: EventAtSe
     case 'replayed':
       return 'replayed; not known to be handled yet';
     case 'handled-after-replay':
-      return 'handled after a replay';
+      return skipped === undefined
+        ? 'handled after a replay'
+        : `replayed, and acked without a run: ${skipReasons[skipped]}`;
   }
 }
 

@@ -56,7 +56,7 @@ export function describeMissingOutbox(schema: string): string {
   return `the database has no outbox in the schema or with the prefix "${schema}"; check the URL and --schema`;
 }
 
-const name = '--database';
+const name = 'the database';
 
 /** The timeout for connecting, and for each query. */
 const timeoutMs = 10_000;

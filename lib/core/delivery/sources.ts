@@ -1,5 +1,6 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { EventClaims } from '../instances/event-claims.js';
+import type { SkipReason } from '../instances/instance-query.js';
 
 /**
  * Where an event comes from, and so who keeps it until it is settled.
@@ -22,6 +23,8 @@ export interface Source {
   postpone?(error: unknown, deliveries: number, deferMs: number | undefined, isUncounted?: boolean): Promise<void>;
   /** Called when the event is dead-lettered or dropped undecoded. Never rejects. */
   remove?(): Promise<void>;
+  /** Called when a gate settles the event without running its handler. */
+  skipped?(reason: SkipReason): void;
   /** Called when the event leaves the pipeline. If it is not settled, it stays at its source. */
   left?(isSettled: boolean): void;
 }

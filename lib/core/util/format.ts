@@ -59,14 +59,31 @@ export function shortenMessage(message: string, maxLength: number): string {
   return `${start} … ${text.slice(text.lastIndexOf('\n')).trim()}`.slice(0, maxLength);
 }
 
+/** Why a replay was acked without a run of its handler. */
+export const skipReasons = {
+  stale: 'its version was already applied or skipped',
+  duplicate: 'its id is already in the inbox',
+  parked: 'it was parked until an earlier version arrives',
+};
+
 /** `18 handled, 2 failed again` */
 export function formatOutcome(
   outcome: Readonly<Record<'handled' | 'failedAgain' | 'pending', number>> & {
+    readonly skipped?: Partial<Readonly<Record<keyof typeof skipReasons, number>>> | undefined;
     readonly pendingGroups?: readonly string[] | undefined;
   },
 ): string {
-  const counts = { handled: outcome.handled, 'failed again': outcome.failedAgain, 'not handled yet': outcome.pending };
-  const text = Object.entries(counts)
+  const skipped = Object.entries(skipReasons).map(
+    ([reason, why]) =>
+      [`acked without a run (${why})`, outcome.skipped?.[reason as keyof typeof skipReasons] ?? 0] as const,
+  );
+  const { handled, failedAgain, pending } = outcome;
+  const text = [
+    ['handled', handled] as const,
+    ...skipped,
+    ['failed again', failedAgain] as const,
+    ['not handled yet', pending] as const,
+  ]
     .flatMap(([label, count]) => (count > 0 ? `${formatNumber(count)} ${label}` : []))
     .join(', ');
   const groups = outcome.pendingGroups?.map((group) => `"${group}"`) ?? [];

@@ -70,6 +70,7 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
   const setNotice = (text: string | undefined, outcomeQuery?: Query): void =>
     setShownNotice(text === undefined ? undefined : { text, outcomeQuery });
   const main = useRef<HTMLElement>(null);
+  const running = useRef(new Set<string>()).current;
   const current = [...screens, subscriptionScreen].find(({ path }) => path === screen);
   if (overview.data !== undefined) recordSamples(overview.data);
 
@@ -95,10 +96,15 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
     confirm: setAction,
     notify: setNotice,
     run(route, body, describeResult) {
-      post(route, body).then(
-        ({ done, warnings = [] }) => finish([describeResult(done), ...warnings.map(capitalize)].join(' ')),
-        (error: unknown) => finish(`Failed: ${(error as Error).message}`),
-      );
+      const key = JSON.stringify([route, body]);
+      if (running.has(key)) return;
+      running.add(key);
+      void post(route, body)
+        .then(
+          ({ done, warnings = [] }) => finish([describeResult(done), ...warnings.map(capitalize)].join(' ')),
+          (error: unknown) => finish(`Failed: ${(error as Error).message}`),
+        )
+        .finally(() => running.delete(key));
     },
   };
 
@@ -136,7 +142,7 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
           <span class="cut user">{info.user}</span>
         </div>
       </header>
-      <main ref={main} tabIndex={-1}>
+      <main ref={main} tabIndex={-1} onClickCapture={ignoreSecondClick}>
         {current === undefined ? <Empty title="There is no such screen" /> : <current.Screen filters={filters} />}
         <div role="status" class="notice">
           {notice !== undefined && (
@@ -152,6 +158,11 @@ function Shell({ info, isRefreshing, onToggleRefresh, onActed }: ShellProps): VN
       {action !== undefined && <ActionDialog action={action} onClose={finish} />}
     </SessionContext.Provider>
   );
+}
+
+/** An action may be over before the second click of a double click, which would then hit the button of another row. */
+function ignoreSecondClick(event: MouseEvent): void {
+  if (event.detail > 1 && (event.target as Element).closest('td button') !== null) event.stopPropagation();
 }
 
 function ReplayOutcome({ query }: { query: Query }): VNode {

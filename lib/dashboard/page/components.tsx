@@ -111,12 +111,16 @@ export function Unavailable({ sources }: { sources: readonly UnavailableSource[]
   return (
     <>
       {sources.map(({ name, message }) => (
-        <div class="failure row" role="alert" key={name}>
+        <div class="failure row" role="alert" key={name + message}>
           <Tag tone="error">Unavailable</Tag>
-          <p class="grow">
-            <b>{capitalize(name)}</b>
-            <span class="block small">{capitalize(message)}</span>
-          </p>
+          {message.startsWith(name) ? (
+            <b class="grow">{capitalize(message)}</b>
+          ) : (
+            <p class="grow">
+              <b>{capitalize(name)}</b>
+              <span class="block small">{capitalize(message)}</span>
+            </p>
+          )}
         </div>
       ))}
     </>

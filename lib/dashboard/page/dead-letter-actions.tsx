@@ -1,12 +1,19 @@
 import type { VNode } from 'preact';
-import type { DeadLetterActionRequest, DeadLetterGroup, DeadLetterSummary } from '../../admin/api/dead-letters.js';
-import { formatAgo, formatCount, formatError, formatList, formatNumber, getAgeMs } from './format.js';
+import type {
+  DeadLetterActionRequest,
+  DeadLetterDetails,
+  DeadLetterGroup,
+  DeadLetterSummary,
+} from '../../admin/api/dead-letters.js';
+import type { Overview } from '../../admin/api/overview.js';
+import { formatAgo, formatCount, formatError, formatGroup, formatList, formatNumber, getAgeMs } from './format.js';
+import { formatPayload, redacted } from './payload.js';
 import { getQueueName } from './queue.js';
 import type { Queue } from './queue.js';
 import type { Action } from './session.js';
 
 /** The dead letters that an action applies to. */
-export interface Selection {
+interface Selection {
   readonly count: number;
   readonly parameters: Queue & Pick<DeadLetterActionRequest, 'sequences' | 'group' | 'upTo'>;
   readonly description: string;
@@ -43,9 +50,10 @@ export function selectEntries(entries: readonly DeadLetterSummary[]): Selection 
 const recentMs = 60_000;
 const noEffectReason = 'The selected dead letters were already replayed or dropped, or have expired.';
 
-/** @param readers - the services that subscribe to the selection's subjects by name */
-export function createReplayAction(queue: Queue, selection: Selection, readers: readonly string[]): Action {
-  const { count, parameters, description, handlers, lastAt } = selection;
+export function createReplayAction(queue: Queue, selection: Selection, overview: Overview | undefined): Action {
+  const { count, parameters, description, handlers, subjects, lastAt } = selection;
+  const subscriptions = overview?.subscriptions.filter(({ subject }) => subjects.includes(subject)) ?? [];
+  const readers = [...new Set(subscriptions.map(formatGroup))].sort();
   return {
     title: `Replay ${formatCount(count, 'dead letter')} of ${getQueueName(queue)}?`,
     content: (
@@ -73,6 +81,35 @@ export function createReplayAction(queue: Queue, selection: Selection, readers: 
       form.get('target') === 'handler' && last > 0
         ? { ...queue, ...parameters, sequences: parameters.sequences?.join(' '), last }
         : undefined,
+  };
+}
+
+export function createEditAction(queue: Queue, entry: DeadLetterDetails, overview: Overview | undefined): Action {
+  const replay = createReplayAction(
+    queue,
+    { ...selectEntries([entry]), description: formatError(entry.error).slice(0, 200) },
+    overview,
+  );
+  const text = formatPayload(entry.payload);
+  return {
+    ...replay,
+    title: `Edit and replay dead letter ${entry.sequence} of ${getQueueName(queue)}?`,
+    content: (
+      <>
+        <label>
+          Payload
+          <textarea name="payload" class="mono" rows={12} spellcheck={false} defaultValue={text} />
+        </label>
+        {text.includes(redacted) && (
+          <p class="dim small">
+            A field with <code>{redacted}</code> keeps its stored value unless you replace it.
+          </p>
+        )}
+        {replay.content}
+      </>
+    ),
+    confirmLabel: 'Replay edited',
+    body: (form) => ({ ...replay.body(form), payload: form.get('payload') }),
   };
 }
 

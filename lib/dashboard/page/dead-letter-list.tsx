@@ -8,9 +8,8 @@ import type {
 } from '../../admin/api/dead-letters.js';
 import { Empty, Loaded, Table } from './components.js';
 import { createDropAction, createReplayAction, selectEntries, selectGroup } from './dead-letter-actions.js';
-import type { Selection } from './dead-letter-actions.js';
 import { DeadLetterEntry, StateTag } from './dead-letter-entry.js';
-import { capitalize, formatBytes, formatError, formatGroup, formatNumber, formatTime } from './format.js';
+import { capitalize, formatBytes, formatError, formatNumber, formatTime } from './format.js';
 import { href } from './location.js';
 import type { Filters } from './location.js';
 import { getQueueName, otherGroup } from './queue.js';
@@ -42,7 +41,7 @@ export function DeadLetterList(props: DeadLetterListProps): VNode {
       <div class="pad stack">
         <div class="row">
           <Title group={group} filters={filters} />
-          {!info.readOnly && <Buttons queue={queue} group={actionGroup} checked={list.checked} shown={entry.data} />}
+          {!info.readOnly && <Buttons queue={queue} group={actionGroup} checked={list.checked} />}
         </div>
         {group !== undefined && <Histogram group={group} />}
       </div>
@@ -247,7 +246,7 @@ function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Que
             )}
           </td>
           <td>
-            <StateTag state={item.state} />
+            <StateTag entry={item} />
           </td>
         </>
       )}
@@ -259,26 +258,17 @@ interface ButtonsProps {
   queue: Queue;
   group: DeadLetterGroup | undefined;
   checked: readonly DeadLetterSummary[];
-  shown: DeadLetterSummary | undefined;
 }
 
-/** The buttons apply to the checked rows, or else to the group, or else to the entry that is shown. */
-function Buttons({ queue, group, checked, shown }: ButtonsProps): VNode | null {
+/** The buttons apply to the checked rows, or else to the group. The entry that is shown has its own. */
+function Buttons({ queue, group, checked }: ButtonsProps): VNode | null {
   const { confirm, overview } = useSession();
-  const one = shown?.state === 'open' ? selectEntries([shown]) : undefined;
-  const selection = checked.length > 0 ? selectEntries(checked) : group === undefined ? one : selectGroup(group);
+  const selection = checked.length > 0 ? selectEntries(checked) : group && selectGroup(group);
   if (selection === undefined) return null;
-  const replay = (selected: Selection): void => {
-    const readers = (overview.data?.subscriptions ?? []).filter(({ subject }) => selected.subjects.includes(subject));
-    confirm(createReplayAction(queue, selected, [...new Set(readers.map(formatGroup))].sort()));
-  };
   const count = `${formatNumber(selection.count)}${checked.length > 0 ? ' selected' : ''}…`;
   return (
     <div class="row">
-      {one !== undefined && checked.length === 0 && selection.count > 1 && (
-        <button onClick={() => replay(one)}>Replay one…</button>
-      )}
-      <button class="primary" onClick={() => replay(selection)}>
+      <button class="primary" onClick={() => confirm(createReplayAction(queue, selection, overview.data))}>
         Replay {count}
       </button>
       <button onClick={() => confirm(createDropAction(queue, selection))}>Drop {count}</button>

@@ -9,6 +9,7 @@ export {
   formatGroup,
   formatNumber,
   formatOutcome,
+  skipReasons,
 } from '../../core/util/format.js';
 
 export const formatList = (items: readonly string[]): string => new Intl.ListFormat('en-GB').format(items);

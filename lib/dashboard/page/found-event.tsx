@@ -2,7 +2,7 @@ import type { VNode } from 'preact';
 import type { EventAtService, EventRecord, FoundEvent } from '../../admin/api/events.js';
 import { CopyLink, Empty, Table, Tag, TraceLink } from './components.js';
 import type { Tone } from './components.js';
-import { formatAgo, formatBytes, formatCount, formatError, formatTime } from './format.js';
+import { formatAgo, formatBytes, formatCount, formatError, formatTime, skipReasons } from './format.js';
 import { href } from './location.js';
 import { EventHeaders, Payload } from './payload.js';
 import { createGiveUpAction, describeRetry } from './retries.js';
@@ -63,7 +63,7 @@ function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): V
       <td class="wrap small">
         <span class="clamp">
           {details}
-          {at.offline && ' The service is offline.'}
+          {at.pause === undefined ? at.offline && ' The service is offline.' : ` ${describePause(at.pause)}`}
         </span>
       </td>
       <td class="num">
@@ -88,11 +88,16 @@ function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): V
   );
 }
 
+function describePause({ by, until }: NonNullable<EventAtService['pause']>): string {
+  const end = until === undefined ? '' : ` until ${formatTime(until, 'minutes')}`;
+  return `Paused${by === undefined ? '' : ` by ${by}`}${end}.`;
+}
+
 type Description = readonly [Tone, label: string, details: string];
 
 export function describeState(
   { sequence, records = [] }: FoundEvent,
-  { service, state, lastSent, unacked, failure, mayPredateSubscription }: EventAtService,
+  { service, state, lastSent, unacked, pause, skipped, failure, mayPredateSubscription }: EventAtService,
   deadLetter: FoundEvent['deadLetters'][number] | undefined,
 ): Description {
   const error = deadLetter === undefined ? '' : formatError(deadLetter.error);
@@ -103,8 +108,10 @@ export function describeState(
     mayPredateSubscription === true
       ? ' If the subscription started after this event, it was never sent; the broker does not record that.'
       : '';
+  const replayed = deadLetter?.isEdited === true ? 'replayed with an edited payload' : 'replayed';
   switch (state) {
     case 'not-sent':
+      if (pause !== undefined) return ['paused', 'Waiting', 'It runs when the subscription is resumed.'];
       return ['waiting', 'Not sent yet', `The subscription is at #${lastSent}, and this is #${sequence}.`];
     case 'never-sent':
       return ['info', 'Never sent', 'The subscription started after this event.'];
@@ -119,7 +126,9 @@ export function describeState(
     case 'replayed':
       return ['waiting', 'Replayed', `The replay is not known to be acked yet. The first attempt failed with ${error}`];
     case 'handled-after-replay':
-      return ['ok', 'Handled', 'Its dead letter was replayed and acked.'];
+      return skipped === undefined
+        ? ['ok', 'Handled', `Its dead letter was ${replayed} and acked.`]
+        : ['info', 'Acked', `Its dead letter was ${replayed}, and acked without a run: ${skipReasons[skipped]}.`];
     case 'sent':
       return (
         recorded ?? [

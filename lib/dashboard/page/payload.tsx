@@ -1,4 +1,4 @@
-import type { ComponentChild, VNode } from 'preact';
+import type { VNode } from 'preact';
 import type { PayloadView } from '../../admin/api/common.js';
 import { formatBytes, formatCount } from './format.js';
 
@@ -15,13 +15,18 @@ export function Payload({ payload, title = 'Payload' }: { payload: PayloadView; 
         {encoding === 'hidden' || text === '' ? (
           <span class="dim">{encoding === 'hidden' ? 'This dashboard does not show payloads.' : 'Empty'}</span>
         ) : isJson(payload) ? (
-          indentJson(text)
+          indentJson(text).map(highlight)
         ) : (
           text
         )}
       </pre>
     </div>
   );
+}
+
+/** The text for an editor. */
+export function formatPayload(payload: PayloadView): string {
+  return isJson(payload) ? indentJson(payload.text).join('') : payload.text;
 }
 
 function isJson({ text, encoding, truncated }: PayloadView): boolean {
@@ -39,24 +44,27 @@ const jsonTokens = /"(?:[^"\\]|\\.)*"?|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s"{}[\],:]+/
 const maxIndent = 20;
 
 /** Works on tokens instead of parsed values, so that numbers keep every digit and a truncated text can be shown. */
-function indentJson(json: string): ComponentChild[] {
+function indentJson(json: string): string[] {
   const tokens = json.match(jsonTokens) ?? [];
   let depth = 0;
   const newLine = (change: number): string => {
     depth = Math.max(0, depth + change);
     return `\n${'  '.repeat(Math.min(depth, maxIndent))}`;
   };
-  return tokens.map((token, index) => {
+  return tokens.map((token) => {
     if (token === '{' || token === '[') return token + newLine(1);
     if (token === '}' || token === ']') return newLine(-1) + token;
     if (token === ',') return token + newLine(0);
-    if (token === ':') return ': ';
-    if (tokens[index + 1] === ':') return <span class="key">{token}</span>;
-    return token === `"${redacted}"` ? <Redacted /> : token;
+    return token === ':' ? ': ' : token;
   });
 }
 
-const redacted = '[redacted]';
+function highlight(token: string, index: number, tokens: readonly string[]): VNode | string {
+  if (tokens[index + 1] === ': ') return <span class="key">{token}</span>;
+  return token === `"${redacted}"` ? <Redacted /> : token;
+}
+
+export const redacted = '[redacted]';
 
 function Redacted(): VNode {
   return <span class="redacted">redacted</span>;

@@ -206,7 +206,7 @@ export function PauseButton({ row, isQuiet = false }: { row: SubscriptionRow; is
     <button
       class={isQuiet ? 'quiet' : undefined}
       aria-label={`${isPaused ? 'Resume' : 'Pause'} ${service} on ${subject}`}
-      onClick={isPaused ? resume : () => confirm(createPauseAction(service, subject))}
+      onClick={isPaused ? resume : () => confirm(createPauseAction(service, row))}
     >
       {isPaused ? 'Resume' : 'Pause…'}
     </button>
@@ -267,15 +267,22 @@ export function DeadLetterCount({ row, overview }: { row: SubscriptionRow; overv
 
 const pauseMinutes = { '15 minutes': 15, '1 hour': 60, '4 hours': 240, '1 day': 1_440 };
 
-function createPauseAction(service: string, subject: string): Action {
+function createPauseAction(service: string, { subject, isTemporary }: SubscriptionRow): Action {
   return {
     title: `Pause ${service} on ${subject}?`,
     content: (
       <>
         <p class="dim">
-          All instances of {service} stop handling <code>{subject}</code>, even after a restart. New events wait in the
-          broker, within its retention limits. Other services and groups are not affected.
+          All instances of {service} stop handling <code>{subject}</code>, even after a restart.{' '}
+          {isTemporary !== true && 'New events wait in the broker, within its retention limits. '}
+          Other services and groups are not affected.
         </p>
+        {isTemporary === true && (
+          <p class="note warning small">
+            This handler has no durable. An instance catches up when the pause ends, but if it restarts before that, it
+            never gets the events that it has missed.
+          </p>
+        )}
         <label>
           Resume
           <select name="minutes">

@@ -157,13 +157,14 @@ const auditedNames = 'service queue subject sequence sequences group upTo q targ
 function toAuditParameters(input: Input): Input {
   const isNumberList = (value: unknown): boolean =>
     Array.isArray(value) && value.length <= 1_000 && value.every((item) => typeof item === 'number');
-  return Object.fromEntries(
+  const parameters = Object.fromEntries(
     auditedNames.flatMap((name): [string, unknown][] => {
       const value = input[name];
       if (typeof value === 'string') return [[name, value.slice(0, 500)]];
       return typeof value === 'number' || isNumberList(value) ? [[name, value]] : [];
     }),
   );
+  return 'payload' in input ? { ...parameters, isEdited: true } : parameters;
 }
 
 /** A link with only a query keeps the page's path, whatever prefix or trailing slash a proxy has added or stripped. */

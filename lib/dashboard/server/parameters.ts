@@ -66,6 +66,9 @@ export const text: Rule<string> = {
   accepts: (value) => is.text.accepts(value) && value !== '' && (value as string).length <= maxSubjectBytes,
 };
 
+/** Only the size of the body limits it. */
+export const payload: Rule<string> = is.text;
+
 /** A subject or, as JetStream handlers may have, a pattern with wildcards. */
 export const subject: Rule<string> = { ...is.pattern, expected: 'a subject such as "order.created"' };
 

@@ -4,6 +4,7 @@ import {
   duration,
   invalidParameter,
   oneOf,
+  payload,
   readParameters,
   sequences,
   sequencesInUrl,
@@ -65,7 +66,7 @@ export const reads = {
 /** The POST routes. */
 export const actions = {
   'dead-letters/replay': (admin, input, by) => {
-    const request = readQueueParameters(input, {}, { ...selection, target: oneOf('handler', 'subject') });
+    const request = readQueueParameters(input, {}, { ...selection, target: oneOf('handler', 'subject'), payload });
     assertSelection(request);
     return admin.deadLetters.replay({ ...request, by });
   },

@@ -14,6 +14,7 @@ import type { DeadLetterReference } from '../../core/dead-letters/dead-letter-pa
 import type { Run } from '../../core/delivery/run.js';
 import type { Source } from '../../core/delivery/sources.js';
 import type { Driver, DriverMessage } from '../../core/driver/driver.js';
+import type { SkippedReplay } from '../../core/instances/instance-query.js';
 import { resolveSubscriptionOptions } from '../../core/options/resolve-subscription.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import type { ResolvedSubscriptionOptions, StanSubscriptionOptions } from '../../core/options/subscription.js';
@@ -33,6 +34,8 @@ export class ReplayInbox {
   readonly name: string;
   readonly service: string;
   readonly options: ResolvedSubscriptionOptions;
+  /** The latest replays that a gate has acked without a run, by event. Only this instance can report that. */
+  readonly skippedReplays = new Map<string, SkippedReplay>();
   /** Keeps replays in order while a large dead letter is read. */
   private readonly reads = new Mutex();
 
@@ -121,10 +124,18 @@ export class ReplayInbox {
     };
     const message = { ...originalMessage(deadLetter, delivery.message), ack };
     const handler = this.resolveHandler(deadLetter);
+    const { service, subject, sequence } = deadLetter;
+    const key = `${service} ${subject} ${sequence}`;
+    const { skippedReplays: skipped } = this;
+    skipped.delete(key);
     return new Promise((resolve) => {
       dispatch(handler, message, {
         kind: 'replayed',
         carrier: delivery.event,
+        skipped: (reason) => {
+          skipped.set(key, { service, subject, sequence, reason });
+          if (skipped.size > maxSkippedReplays) skipped.delete(skipped.keys().next().value ?? key);
+        },
         left: (isSettled) => resolve(isSettled ? undefined : 'left'),
       });
     });
@@ -176,6 +187,9 @@ function resolveOverlap(
 
 /** Large, so that dead letters waiting for a paused handler do not block those of other handlers. */
 const maxInFlight = 1_024;
+
+/** Keeps the reply to a command below the server's default maximum payload. */
+const maxSkippedReplays = 2_000;
 
 /** A message on the replay subject. */
 export type Replay = DeadLetter | DeadLetterReference;

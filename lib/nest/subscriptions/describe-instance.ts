@@ -63,6 +63,7 @@ export function listAckedReplays(
     return {
       service: getServiceName({ queueGroup, durableName, clientId }),
       sequences: listAcked(subscription, filter),
+      skipped: [...(subscription.subscribed.skippedReplays?.values() ?? [])],
     };
   });
 }

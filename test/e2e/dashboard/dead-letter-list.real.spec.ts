@@ -113,7 +113,8 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
   it('shows a linked entry, and offers its whole group only if the link names the group', async () => {
     const items = [item(9), item(8), item(7, { queue: 'failed' })];
     const { card, go, picked, listQueries } = await openList('sequence=8', { items });
-    await shows(card, /Drop 1….*Payload of 8/i);
+    await shows(card, /Drop one….*Payload of 8/i);
+    expect(await card.textContent()).not.toContain('Drop 5');
     await shows(picked, /^8$/);
     await go('sequence=8&group=g');
     await shows(card, /Drop 5…/);
@@ -141,7 +142,7 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
     await page.mouse.move(0, 0);
     await assertNoPoll();
     await go('state=all&q=x');
-    await shows(card, /Drop 1…/);
+    await shows(card, /^(?!.*selected).*Drop one…/);
   });
 
   it('shows all columns at 1,300 pixels if the event ids are UUIDs', async () => {
@@ -155,7 +156,7 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
   it('has no checkboxes and no actions when read-only', async () => {
     const { card } = await openList('', { items: [item(9)] }, true);
     await shows(card, /Payload of 9/i);
-    expect(await card.textContent()).not.toMatch(/Select|Replay|Drop/);
+    expect(await card.textContent()).not.toMatch(/Select|Replay|Edit|Drop/);
     expect(await card.getByRole('checkbox').count()).toBe(0);
   });
 });

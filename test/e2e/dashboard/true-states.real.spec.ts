@@ -9,7 +9,7 @@ import { missingChromium, shows, withSkipReason } from '../../support/chromium.j
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { call, startDashboardCommand } from '../../support/dashboard.js';
-import { useBrowser } from '../../support/dashboard-page.js';
+import { assertAccessible, useBrowser } from '../../support/dashboard-page.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { runCommand } from '../../support/run-command.js';
 import { startServiceApp } from '../../support/service-app.js';
@@ -52,7 +52,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         const { client } = await start('cache', ['price.changed'], ({ id }) => handled.push(id), broadcast());
         const page = await open(`${(await startDashboard()).url}#/?q=price.changed`);
         const table = page.getByRole('region', { name: 'Subscriptions' });
-        await pause(page);
+        await pause(page, /if it restarts before that, it never gets the events/);
         await shows(table, /price\.changed Paused by .* unknown .*Resume/);
         await table.getByRole('button', { name: /^Resume/ }).click();
         await shows(table, /price\.changed Up to date/);
@@ -81,10 +81,19 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         cleanUpAfterTest(() => finished.open());
         await client.emitAsync('export.due', {});
         await started.wait();
-        const page = await open(`${(await startDashboard()).url}#/?q=export.due`);
-        await pause(page);
-        await emitAll(client, 'export.due', upTo(3));
-        await shows(page.getByRole('region', { name: 'Subscriptions' }), /Paused by \S+ \S+ \S+ (3 1|0 4) .*Resume/);
+        const { url } = await startDashboard();
+        const page = await open(`${url}#/?q=export.due`);
+        await pause(page, /New events wait in the broker/);
+        await emitAll(client, 'export.due', upTo(7));
+        for (const unacked of [1, 0]) {
+          await page.goto(`${url}#/?q=export.due`);
+          const counts = new RegExp(`Paused by \\S+ \\S+ \\S+ 7 ${unacked} .*Resume`);
+          await shows(page.getByRole('region', { name: 'Subscriptions' }), counts);
+          await page.goto(`${url}#/find?subject=export.due&sequence=5`);
+          await shows(page.getByRole('main'), /export Waiting It runs when .* resumed\. Paused by \S+\. /);
+          expect(await page.getByRole('main').innerText()).not.toContain('offline');
+          finished.open();
+        }
       });
 
       it('shows a pause and its backlog after an instance was killed', async () => {
@@ -100,7 +109,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         const page = await open(`${(await startDashboard()).url}#/?q=stock.changed`);
         await pause(page);
         await emitAll(client, 'stock.changed', upTo(3));
-        await shows(page.getByRole('region', { name: 'Subscriptions' }), /Paused by \S+ \S+ \S+ (3 1|0 4) .*Resume/);
+        await shows(page.getByRole('region', { name: 'Subscriptions' }), /Paused by \S+ \S+ \S+ (3 1|4 0) .*Resume/);
       });
 
       it('tells each of two people the outcome of their own replay', async () => {
@@ -118,10 +127,10 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         const url = `${(await startDashboard()).url}#/dead-letters?service=billing`;
         const [first, second] = [await open(url), await open(`${url}&q=good`)];
         await first.getByRole('link', { name: /is bad/ }).click();
-        await shows(first.locator('#list-title'), /is bad/);
-        await confirm(first, 'Replay 1');
+        await shows(first.locator('.entry'), /is bad/);
+        await replayShown(first);
         await shows(first.locator('.notice'), /1 not handled yet/);
-        await confirm(second, 'Replay 1');
+        await replayShown(second);
         await shows(second.locator('.notice'), /Replayed 1 dead letter\. 1 handled/);
         failsAgain.open();
         await shows(first.locator('.notice'), /Replayed 1 dead letter\. 1 failed again/);
@@ -141,7 +150,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         await call(dashboard, 'api/pause', { body: { service: 'mail', subject: 'mail.paused' } });
         await call(dashboard, 'api/dead-letters/replay', { body: { service: 'mail', sequences: [1, 2] } });
         const page = await open(`${dashboard.url}#/dead-letters?service=mail`);
-        await confirm(page, 'Replay 1');
+        await replayShown(page);
         await shows(page.locator('.notice'), /Replayed 1 dead letter\. 1 handled/);
         for (const [id, state] of Object.entries({ older: 'Handled', waiting: 'Replayed', newer: 'Handled' })) {
           await page.goto(`${dashboard.url}#/find?subject=mail.open+mail.paused&id=${id}`);
@@ -175,6 +184,36 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         await page.goto(`${dashboard.url}#/find?subject=seat.changed&sequence=1`);
         await shows(page.getByRole('main'), /seats Acked .*applied or skipped/);
         expect(await page.locator('main .tag.ok').count()).toBe(0);
+      });
+
+      it('says that the replay of a skipped version was acked without a run, and why', async () => {
+        const schema = postgres.schema();
+        const store = new PostgresEventStore(fromPg(postgres.pool), { schema });
+        const version = { stream: 'room', key: (event) => event.id, version: (event) => event.version };
+        const runs: number[] = [];
+        const handle = (event) => {
+          runs.push(event.version);
+          if (event.version === 0) throw new NonRetriableException('no such room');
+        };
+        const { client } = await start('rooms', ['room.changed'], handle, { version }, { store });
+        await emitAll(
+          client,
+          'room.changed',
+          [0, 1].map((version) => ({ id: 'r', version })),
+        );
+        await untilStored('rooms:dead', 1);
+        const dashboard = await startDashboard('--database', postgres.url, '--schema', schema);
+        const body = { service: 'rooms', stream: 'room', key: 'r', upTo: 0 };
+        await eventually(async () => (await call(dashboard, 'api/parked/skip', { body })).status === 200, patient);
+        const page = await open(`${dashboard.url}#/dead-letters?service=rooms`);
+        await replayShown(page);
+        await shows(
+          page.locator('.notice'),
+          /letter\. 1 acked without a run \(its version was already applied or skipped/,
+        );
+        await page.goto(`${dashboard.url}#/find?subject=room.changed&sequence=1`);
+        await shows(page.getByRole('main'), /rooms Acked .*acked without a run: its version/);
+        await eventually(() => expect(runs).toEqual([0, 1]), patient);
       });
 
       it('finds an open dead letter whose event has expired', async () => {
@@ -245,6 +284,120 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         }
       });
 
+      it('edits one dead letter of three and replays it, and drops another', async () => {
+        const received: string[] = [];
+        const { client } = await startServiceApp(broker, {
+          options: { service: 'totals', longIntegers: 'string' },
+          controllers: [
+            listenerFor('total.due', {}, ({ total }, context) => {
+              if (typeof total !== 'number') throw new NonRetriableException('the total is no number');
+              received.push(context.getRawData().toString());
+            }),
+          ],
+        });
+        const stored = '{"id":9007199254740993,"total":"19,90","token":"hunter2"}';
+        for (const _ of upTo(3))
+          await client.emitAsync('total.due', {
+            id: JSON.rawJSON('9007199254740993'),
+            total: '19,90',
+            token: 'hunter2',
+          });
+        await untilStored('totals:dead', 3);
+        const dashboard = await startDashboard();
+        const page = await open(`${dashboard.url}#/dead-letters?service=totals`);
+        await page.setViewportSize({ width: 1280, height: 600 });
+        await page.getByRole('link', { name: '2', exact: true }).click();
+        await shows(page.locator('.entry'), /^Dead letter 2 /);
+        await eventually(async () => {
+          const { y, height } = (await page.getByRole('button', { name: 'Drop one…' }).boundingBox())!;
+          expect([y >= 0, y + height <= 600]).toEqual([true, true]);
+        });
+
+        await page.getByRole('button', { name: 'Edit and replay…' }).click();
+        const editor = page.getByRole('textbox', { name: 'Payload' });
+        const text = await editor.inputValue();
+        expect(text).toContain('"token": "[redacted]"');
+        await editor.fill(text.replace('"19,90"', '19,90'));
+        await page.getByRole('button', { name: 'Replay edited' }).click();
+        await shows(page.getByRole('dialog').getByRole('alert'), /not valid JSON.*line 3, column 15/);
+        expect(await editor.inputValue()).toContain(': 19,90');
+        expect(await broker.facts.storedCount('totals:dead')).toBe(3);
+        await assertAccessible(page);
+        await editor.fill(text.replace('"19,90"', '19.90'));
+        await page.getByRole('button', { name: 'Replay edited' }).click();
+        await shows(page.locator('.notice'), /1 handled/);
+        expect(received).toEqual([stored.replace('"19,90"', '19.90')]);
+        await shows(
+          page.locator('.entry'),
+          /Edited and replayed by \S+ .*sent .*19\.90, "token": redacted.*Original.*"19,90"/i,
+        );
+        expect(dashboard.audit().at(-1)).toMatchObject({ sequences: [2], isEdited: true, done: 1 });
+        expect(JSON.stringify(dashboard.audit()) + (await page.content())).not.toContain('hunter2');
+        const { out } = await runCommand(broker, 'dead-letters', 'show', '2', '--service', 'totals');
+        expect(out).toMatch(/replayed as:\s.*"total":19\.90/);
+
+        await page.getByRole('link', { name: '1', exact: true }).click();
+        await shows(page.locator('.entry'), /^Dead letter 1 /);
+        await page.getByRole('button', { name: 'Drop one…' }).click();
+        await page.getByRole('button', { name: 'Drop 1', exact: true }).click();
+        await shows(page.locator('.notice'), /Dropped 1 dead letter\./);
+        expect((await call(dashboard, 'api/dead-letters?service=totals')).body.items).toMatchObject([{ sequence: 3 }]);
+
+        const withoutPayloads = await startDashboard('--no-payloads');
+        await page.goto(`${withoutPayloads.url}#/dead-letters?service=totals`);
+        await shows(page.locator('.entry'), /Replay one… Drop one…/);
+        const body = { service: 'totals', sequences: [3], payload: '{}' };
+        expect((await call(withoutPayloads, 'api/dead-letters/replay', { body })).status).toBe(409);
+      });
+
+      it('retries once for a double click, whether the response is slow or quick', async () => {
+        const fail = () => Promise.reject(new Error('the partner is down'));
+        const { client } = await start('hooks', ['hook.due'], fail, { backoffMs: [1e6, 1e6, 1e6], retry: false });
+        await client.emitAsync('hook.due', {});
+        const dashboard = await startDashboard();
+        const page = await open(`${dashboard.url}#/waiting?service=hooks&by=event`);
+        const released = latch();
+        let requests = 0;
+        await page.route('**/retries/retry', async (route) => {
+          requests += 1;
+          await released.promise;
+          await route.continue();
+        });
+        const retry = page.getByRole('button', { name: 'Retry hook.due 1' });
+        await retry.click();
+        await retry.click();
+        released.open();
+        await shows(page.locator('.notice'), /^1 event will be retried now/);
+        await retry.dispatchEvent('click', { detail: 2 });
+        await page.getByRole('button', { name: 'Dismiss' }).click();
+        expect(requests).toBe(1);
+      });
+
+      it('finds a payload field with spaces or quotes around its value', async () => {
+        const { client } = await start('crm', ['customer.added'], () => 0);
+        await emitAll(
+          client,
+          'customer.added',
+          ['Ann', 'Anne'].map((name) => ({ customer: { name } })),
+        );
+        const { url } = await startDashboard();
+        for (const where of ['customer.name = Ann', 'customer.name="Ann"']) {
+          const page = await open(
+            `${url}#/find?${new URLSearchParams({ subject: 'customer.added', where }).toString()}`,
+          );
+          await shows(page.getByRole('main'), /1 match.*"name": "Ann"/);
+        }
+      });
+
+      it('names the cause in the title if the database is down', async () => {
+        const link = await startTcpProxy(() => broker.port);
+        const database = `postgres://127.0.0.1:${link.port}/orders`;
+        await link.close();
+        const { url } = await startDashboard('--database', database);
+        const page = await open(url);
+        await shows(page.getByRole('alert').locator('b'), /^The database cannot be read: connect ECONNREFUSED/);
+      });
+
       it('names the field of an invalid filter as the page does', async () => {
         const { url } = await startDashboard();
         const page = await open(`${url}#/find?where=customer`);
@@ -271,16 +424,17 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
   }
 });
 
-async function pause(page: Page): Promise<void> {
+async function pause(page: Page, explanation = /stop handling/): Promise<void> {
   await page
     .getByRole('button', { name: /^Pause / })
     .first()
     .click();
+  await shows(page.getByRole('dialog'), explanation);
   await page.getByRole('button', { name: 'Pause', exact: true }).click();
   await shows(page.locator('.notice'), /is paused on/);
 }
 
-async function confirm(page: Page, name: string): Promise<void> {
-  await page.getByRole('button', { name: `${name}…` }).click();
-  await page.getByRole('button', { name, exact: true }).click();
+async function replayShown(page: Page): Promise<void> {
+  await page.getByRole('button', { name: 'Replay one…' }).click();
+  await page.getByRole('button', { name: 'Replay 1', exact: true }).click();
 }

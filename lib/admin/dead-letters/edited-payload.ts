@@ -1,0 +1,127 @@
+import { AdminError } from '../../core/errors/admin.js';
+import { isObject } from '../../core/options/rules.js';
+import type { EventView } from '../shared/event-view.js';
+import { isExactNumber, isTooDeepToPrint, parseExactly, replaceWhitespace } from '../shared/exact-json.js';
+import { stringifyExactly } from '../shared/exact-json.js';
+import { readPayload } from '../shared/payload.js';
+import { redacted } from '../shared/secret-values.js';
+
+/**
+ * Creates the payload to replay from an edit of its redacted text. Hidden values that the edit has left alone are restored.
+ * @throws AdminError (STAN_REJECTED) if the edit is invalid, changes nothing, or makes a hidden value ambiguous
+ */
+export function applyEdit(stored: Buffer, text: string, view: EventView): Buffer {
+  const shownBytes = view.data(stored);
+  if (shownBytes === undefined) reject('the payload is hidden, so it cannot be edited');
+  const [original, shown] = [readPayload(stored), readPayload(shownBytes)];
+  if (original.kind === 'binary' || shown.kind === 'binary')
+    reject('the payload is not UTF-8 text, so it cannot be edited');
+  const edited = original.kind === 'json' ? compactJson(text) : text;
+  if (edited === (shown.kind === 'json' ? replaceWhitespace(shown.text, '') : shown.text))
+    reject('nothing was changed; replay it without editing');
+  if (shownBytes.equals(stored)) return Buffer.from(edited);
+  if (original.kind !== 'json' || shown.kind !== 'json') return Buffer.from(assertReplaced(edited, []));
+
+  const value = parseExactly(edited);
+  if ([value, original.value].some(isTooDeepToPrint)) reject('the payload is nested too deeply to be edited');
+  const restored: Path[] = [];
+  const result = Buffer.from(stringifyExactly(merge(value, shown.value, original.value, [], restored)));
+  // A value may be hidden because of another field, as in `{ "name": "Cookie", "value": … }`.
+  const after = readPayload(view.data(result) ?? Buffer.alloc(0));
+  for (const path of restored)
+    if (after.kind === 'json' && !isEqual(getAt(after.value, path), getAt(shown.value, path)))
+      reject(`the edit would reveal the hidden value of ${describePath(path)}; replace that value too`);
+  return result;
+}
+
+/**
+ * Removes the indentation of an edited payload. Numbers keep their digits.
+ * @throws AdminError (STAN_REJECTED) with the position of the first error
+ */
+export function compactJson(text: string): string {
+  const position = findSyntaxError(text);
+  if (position === undefined) return replaceWhitespace(text, '');
+  const lines = text.slice(0, position).split('\n');
+  const where = `line ${lines.length}, column ${(lines.at(-1)?.length ?? 0) + 1} (position ${position})`;
+  return reject(`the edited payload is not valid JSON, unlike the original: see ${where}`);
+}
+
+/** V8 reports no position for an unexpected token, so this finds the shortest start of the text that has one. */
+function findSyntaxError(text: string): number | undefined {
+  const check = (length: number): number | 'unexpected' | undefined => {
+    try {
+      JSON.parse(text.slice(0, length));
+      return undefined;
+    } catch (error) {
+      const { message } = error as SyntaxError;
+      return message.endsWith('is not valid JSON')
+        ? 'unexpected'
+        : Number(/position (\d+)/.exec(message)?.[1] ?? length);
+    }
+  };
+  const found = check(text.length);
+  if (found !== 'unexpected') return found;
+  let [valid, invalid] = [0, text.length];
+  while (invalid - valid > 1) {
+    const middle = Math.floor((valid + invalid) / 2);
+    if (check(middle) === 'unexpected') invalid = middle;
+    else valid = middle;
+  }
+  return valid;
+}
+
+type Path = readonly string[];
+
+/** A three-way merge. It adds the paths at which it takes a stored value to `restored`. */
+function merge(edited: unknown, shown: unknown, stored: unknown, path: Path, restored: Path[]): unknown {
+  if (isEqual(edited, shown)) {
+    if (!isEqual(shown, stored)) restored.push(path);
+    return stored;
+  }
+  const mergeAt = (name: string): unknown =>
+    merge(getAt(edited, [name]), getAt(shown, [name]), getAt(stored, [name]), [...path, name], restored);
+  if (isRecord(edited) && isRecord(shown) && isRecord(stored)) {
+    // The option `redact` may leave a field out.
+    const names = new Set([...Object.keys(edited), ...Object.keys(stored)]);
+    return Object.fromEntries([...names].map((name) => [name, mergeAt(name)]));
+  }
+  if (Array.isArray(edited) && Array.isArray(shown) && Array.isArray(stored) && !isEqual(shown, stored)) {
+    if (keepsPositions(edited, shown) && shown.length === stored.length)
+      return edited.map((_item, index) => mergeAt(String(index)));
+    if (stringifyExactly(edited).includes(redacted))
+      reject(`the items of ${describePath(path)} have hidden values, so keep their number and order, or replace those`);
+  }
+  return assertReplaced(edited, path);
+}
+
+/** A moved item would get the hidden values of another. */
+function keepsPositions(edited: readonly unknown[], shown: readonly unknown[]): boolean {
+  const before = new Set(shown.map((item) => stringifyExactly(item)));
+  const hasMoved = (item: unknown, index: number): boolean =>
+    !isEqual(item, shown[index]) && before.has(stringifyExactly(item));
+  return edited.length === shown.length && !edited.some(hasMoved);
+}
+
+function assertReplaced<Value>(edited: Value, path: Path): Value {
+  if (edited === undefined || !stringifyExactly(edited).includes(redacted)) return edited;
+  return reject(
+    `${describePath(path)} was changed or moved, but still contains ${redacted}; leave it as it was, or replace all of it`,
+  );
+}
+
+function getAt(value: unknown, path: Path): unknown {
+  return path.reduce<unknown>(
+    (parent, name) => (Object.hasOwn(Object(parent) as object, name) ? Reflect.get(Object(parent), name) : undefined),
+    value,
+  );
+}
+
+const isRecord = (value: unknown): value is object => isObject(value) && !Array.isArray(value) && !isExactNumber(value);
+
+const isEqual = (one: unknown, other: unknown): boolean => stringifyExactly(one) === stringifyExactly(other);
+
+const describePath = (path: Path): string => (path.length === 0 ? 'the payload' : `"${path.join('.').slice(0, 200)}"`);
+
+function reject(reason: string): never {
+  throw new AdminError('STAN_REJECTED', `${reason}; nothing was sent`);
+}
