@@ -369,7 +369,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       const expected = 'a StanEventStore with openOutbox(), such as PostgresEventStore, which the option outbox needs';
       throw new InvalidOptionError('store', expected, eventStore, { owner });
     }
-    const store = eventStore.openOutbox(service, () => this.opened?.relay.onCommit());
+    const name = this.setup.nameOutbox?.(service, eventStore) ?? service;
+    const store = eventStore.openOutbox(name, () => this.opened?.relay.onCommit());
     const { publisher, maxPendingBytes } = client.outboxAccess;
     const relay: OutboxRelay = new OutboxRelay({
       store,
@@ -432,6 +433,8 @@ interface StanOutboxSetup {
   readonly app: { readonly isContext: boolean; onTransportStart: (() => void) | undefined };
   /** In the test harness, events become due by the test's clock instead of the database's. */
   readonly isInHarness: boolean;
+  /** Set in the test harness; see `TestEnvironment`. */
+  readonly nameOutbox?: ((service: string, store: object) => string) | undefined;
 }
 
 interface OpenOutbox {

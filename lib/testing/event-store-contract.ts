@@ -1,6 +1,7 @@
 import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
+import { digestSeparator } from '../core/store/digest-history.js';
 import type { Advance, ParkedEvent, StanEventStore, VersionedEntity } from '../core/store/event-store.js';
 import { createCases, inboxContract } from './inbox-contract.js';
 import type { CheckStore, EventStoreCase } from './inbox-contract.js';
@@ -42,7 +43,7 @@ const cases: Readonly<Record<string, CheckStore>> = {
       for (const version of [first, first + 1]) {
         await advanceAll(store, consumer, [version], { ...rule, digest: `${version}:applied` });
         await advanceAll(store, consumer, [version], { ...rule, digest: `${version}:stale` });
-        equal(await read(), `${version}:applied`);
+        equal((await read())?.split(digestSeparator)[0], `${version}:applied`);
       }
     }
   },

@@ -1,5 +1,6 @@
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { TransactionRolledBackError } from '../core/errors/stores-and-tools.js';
+import { prependDigest } from '../core/store/digest-history.js';
 import { StanEventStore } from '../core/store/event-store.js';
 import type {
   Advance,
@@ -94,7 +95,8 @@ export class MemoryEventStore<Tx = MemoryTransaction> extends StanEventStore<Tx>
     if (last >= version) return 'stale';
     if (mode === 'every' && last < version - 1) return 'early';
     const parkedTo = stored?.parkedTo ?? -1;
-    this.change(this.versions, entityName(entity), { version, parkedTo, digest: entity.digest });
+    const digest = prependDigest(entity.digest, stored?.digest);
+    this.change(this.versions, entityName(entity), { version, parkedTo, digest });
     return parkedTo > version ? 'nextAndParked' : 'next';
   }
 

@@ -1,5 +1,6 @@
 import { NestFactory } from '@nestjs/core';
 import type { INestMicroservice } from '@nestjs/common';
+import { randomUUID } from 'node:crypto';
 import { testEnvironment } from '../nest/module/test-environment.js';
 import type { TestEnvironment } from '../nest/module/test-environment.js';
 import { isDriverChoice } from '../core/options/connection.js';
@@ -15,6 +16,7 @@ import type {
   TestingModuleSource,
 } from './harness-options.js';
 import { harnessDefaults } from './harness-options.js';
+import { MemoryEventStore } from './memory-event-store.js';
 
 /**
  * Starts the app and resolves once it is listening. `StanModule.forRoot()` connects to the harness's broker regardless
@@ -46,6 +48,7 @@ export async function startApp(
     onControl: harness.openControl,
     onDriverReplaced: harness.onDriverReplaced,
     onClosable,
+    nameOutbox,
     onOutbox: (created) => {
       const outbox = created as StanOutbox;
       onClosable({ close: () => outbox.onModuleDestroy() });
@@ -162,3 +165,13 @@ function isCompiled(source: HarnessModule): source is CompiledTestingModule {
 function isBuilder(source: HarnessModule): source is TestingModuleSource {
   return typeof (source as Partial<TestingModuleSource>).compile === 'function';
 }
+
+/**
+ * A database may be shared with a real service or another test process. Under a name of its own, this process cannot publish
+ * or delete their events, make them due by a test's clock, or take their lease.
+ */
+function nameOutbox(service: string, store: object): string {
+  return store instanceof MemoryEventStore ? service : `${service}-test-${processId}`;
+}
+
+const processId = randomUUID().slice(0, 8);

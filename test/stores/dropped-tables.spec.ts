@@ -1,9 +1,14 @@
+import { Module } from '@nestjs/common';
+import { StanModule } from 'nestjs-stan';
 import type { StanEventStore } from 'nestjs-stan';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
+import { StanTestHarness } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
+import { listenerFor } from '../support/contract.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
+import { ticketVersions } from '../support/versioned-service.js';
 
 async function start(store: StanEventStore): Promise<void> {
   await store.prepare();
@@ -37,28 +42,27 @@ describe('a Postgres store', () => {
     await expect(start(open(schema))).resolves.toBeUndefined();
   });
 
-  it('works without the column for digests, and uses it once it is added', async () => {
+  it('without the column for digests, fails the start of a handler with version, but not of one with inbox', async () => {
     const schema = postgres.schema();
-    const store = open(schema);
-    await store.prepare();
-    const entity = {
-      consumer: 'orders',
-      stream: 'ticket',
-      key: 'a',
-      first: 0,
-      mode: 'every',
-      unknownKey: 'first',
-    } as const;
-    const advance = (version: number) =>
-      store.transaction((tx) => store.advance(tx, { ...entity, version, digest: `${version}:` }));
-    await postgres.pool.query(`ALTER TABLE ${schema}.versions DROP COLUMN digest`);
-    await expect(advance(0)).rejects.toThrow('digest');
-    expect(await advance(0)).toBe('next');
-
     await open(schema).prepare();
-    await store.dueParked(['orders'], 0, 1);
-    expect(await advance(1)).toBe('next');
-    expect(await store.transaction((tx) => store.readDigest(tx, { ...entity, version: 1 }))).toBe('1:');
+    await postgres.pool.query(`ALTER TABLE ${schema}.versions DROP COLUMN digest`);
+    const startHandler = async (options: object, migrate: 'auto' | 'check' | 'off') => {
+      const store = new PostgresEventStore(fromPg(postgres.pool), { schema, migrate });
+      @Module({
+        imports: [StanModule.forRoot({ service: 'orders', store })],
+        controllers: [listenerFor('updated', options, () => undefined)],
+      })
+      class AppModule {}
+      await (await StanTestHarness.start({ module: AppModule, timeoutMs: 20_000 })).close();
+    };
+    for (const migrate of ['check', 'off'] as const)
+      await expect(startHandler({ version: ticketVersions }, migrate)).rejects.toThrow('lacks the column "digest"');
+    await startHandler({ inbox: { id: 'header' } }, 'check');
+    await startHandler({ version: ticketVersions }, 'auto');
+  });
+
+  it('has no parked events before its tables exist', async () => {
+    expect(await open(postgres.schema()).parkedByStream(['orders'])).toEqual([]);
   });
 });
 

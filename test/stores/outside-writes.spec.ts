@@ -1,13 +1,24 @@
 // @module-tag slow
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { once } from 'node:events';
 import type { EventEmitter } from 'node:events';
-import { Controller, UseGuards, UseInterceptors } from '@nestjs/common';
+import { Controller, UseFilters, UseGuards, UseInterceptors } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { ClsGuard, ClsInterceptor } from 'nestjs-cls';
-import { allowOutsideWrites, ServerStan, StanBatch, StanEventPattern, StanParked } from 'nestjs-stan';
+import {
+  allowOutsideWrites,
+  NonRetriableException,
+  ServerStan,
+  StanBatch,
+  StanEventPattern,
+  StanParked,
+} from 'nestjs-stan';
 import type { OutsideWriteError, StanContext } from 'nestjs-stan';
 import { PostgresEventStore, fromPg, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
 import pg from 'pg';
+import Cursor from 'pg-cursor';
+import { throwError } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor, upTo } from '../support/contract.js';
@@ -60,10 +71,10 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
       const sql = await create(postgres.url, { max: 4, ...config });
       const store = new PostgresEventStore(sql, { schema: postgres.schema() });
       await store.prepare();
-      const watch = async (handler: (tx: unknown) => Promise<unknown>): Promise<string[]> => {
-        const found: string[] = [];
+      const watch = async (handler: (tx: unknown) => Promise<unknown>): Promise<Error[]> => {
+        const found: Error[] = [];
         const run = (tx: unknown) => () => handler(tx).then(() => undefined);
-        await store.transaction((tx) => store.watchWrites(tx, run(tx), (write) => found.push(write)));
+        await store.transaction((tx) => store.watchWrites(tx, run(tx), (refusal) => found.push(refusal)));
         return found;
       };
       const outside = (text: string) => queryOutside(sql, text);
@@ -80,6 +91,15 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
       expect(error).toMatchObject({ code: 'STAN_OUTSIDE_WRITE', command: 'INSERT', table });
       expect(String(error)).not.toContain('secret');
       await expect(watch(() => outside(`DELETE FROM ${table}`))).rejects.toMatchObject({ command: 'DELETE', table });
+      expect(await read()).toEqual([]);
+    });
+
+    it('are refused through another pool of the same database', async () => {
+      const { watch, table, insert, read } = await open();
+      await expect(watch(() => postgres.pool.query(insert('other')))).rejects.toMatchObject({
+        command: 'INSERT',
+        table,
+      });
       expect(await read()).toEqual([]);
     });
 
@@ -160,7 +180,7 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
         await store.transaction((tx) => sql.query(tx, insert('request'), []));
       };
       const lanes = 5;
-      const found: string[] = [];
+      const found: Error[] = [];
       const handle = async () => {
         for (let count = 0; count < 6; count += 1) found.push(...(await watch(handler)));
       };
@@ -171,11 +191,11 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
 );
 
 describe('a handler on a pg pool', () => {
-  const open = async () => {
+  const open = async (options = {}) => {
     const pool = createPool(postgres.url, { max: 4 });
-    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
+    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema(), ...options });
     await store.prepare();
-    const found: string[] = [];
+    const found: Error[] = [];
     const watch = (handler: () => PromiseLike<unknown>) =>
       store.transaction((tx) =>
         store.watchWrites(
@@ -183,7 +203,7 @@ describe('a handler on a pg pool', () => {
           async () => {
             await handler();
           },
-          (write) => found.push(write),
+          (refusal) => found.push(refusal),
         ),
       );
     return { pool, store, found, watch, ...(await createTable()) };
@@ -196,10 +216,72 @@ describe('a handler on a pg pool', () => {
     expect(found).toEqual([]);
   });
 
-  it("may write through another store's pool, and is reported", async () => {
-    const [{ found, watch, table, insert }, other] = [await open(), await open()];
-    await watch(() => other.pool.query(insert('other')));
-    expect(found).toEqual([`INSERT on ${table}`]);
+  it("may not write through another store's pool", async () => {
+    const [{ watch, table, insert }, other] = [await open(), await open()];
+    await expect(watch(() => other.pool.query(insert('other')))).rejects.toMatchObject({ table });
+  });
+
+  it.each<[string, (client: pg.PoolClient, text: string, procedure: string) => Promise<unknown>]>([
+    ['a procedure', (client, _text, procedure) => client.query(`CALL ${procedure}()`)],
+    ['a query object', (client, text) => once(client.query(new pg.Query(text)), 'end')],
+    [
+      'a query object with a callback',
+      (client, text) => new Promise((resolve) => void client.query(new pg.Query(text) as never, resolve)),
+    ],
+    ['a cursor', (client, text) => client.query(new Cursor(`${text} RETURNING name`)).read(1)],
+  ])('may not write with %s', async (_name, send) => {
+    const { pool, watch, table, insert, read } = await open();
+    await pool.query(`CREATE PROCEDURE ${table}() LANGUAGE sql AS $$ ${insert('called')} $$`);
+    for (const source of [pool, postgres.pool]) {
+      const client = await source.connect();
+      const run = watch(() => send(client, insert('sent'), table)).finally(() => client.release());
+      await expect(run).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE', table });
+    }
+    expect(await read()).toEqual([]);
+  });
+
+  it('may read in a transaction that is READ ONLY or on another pool, but not write there', async () => {
+    const { pool, watch, table, insert } = await open();
+    await watch(() => drizzle(pool).transaction((tx) => tx.execute(`TABLE ${table}`), { accessMode: 'read only' }));
+    for (const Client of [pg.Client, OlderClient]) {
+      const other = drizzle(createPool(postgres.url, { max: 1, Client }));
+      await watch(() => other.transaction((tx) => tx.execute(`TABLE ${table}`)));
+      const run = watch(() => other.transaction((tx) => tx.execute(insert('nested'))));
+      await expect(run).rejects.toMatchObject({ command: 'INSERT' });
+    }
+  });
+
+  it('may write to another database', async () => {
+    const [{ pool, watch }, name] = [await open(), postgres.schema()];
+    await pool.query(`CREATE DATABASE ${name}`);
+    const archive = createPool(Object.assign(new URL(postgres.url), { pathname: `/${name}` }).href);
+    await archive.query('CREATE TABLE notes (name text)');
+    await watch(() => archive.query("INSERT INTO notes VALUES ('event')"));
+    expect((await archive.query('TABLE notes')).rowCount).toBe(1);
+  });
+
+  it("is not blamed for a route's write that waits for its connection of another pool", async () => {
+    const [{ watch, insert, read }, other] = [await open(), createPool(postgres.url, { max: 1 })];
+    const inRoute = AsyncLocalStorage.snapshot();
+    await watch(async () => {
+      const client = await other.connect();
+      const route = inRoute(() => other.query(insert('route')));
+      client.release();
+      await route;
+    });
+    expect(await read()).toEqual(['route']);
+  });
+
+  it('may write to outsideTables, but to no other table in the same statement', async () => {
+    const logs = await createTable();
+    const { pool, watch, table, insert } = await open({ outsideTables: [logs.table] });
+    await watch(() =>
+      Promise.all([pool.query(logs.insert('own pool')), postgres.pool.query(logs.insert('other pool'))]),
+    );
+    const run = watch(() => pool.query(`WITH logged AS (${logs.insert('both')}) ${insert('both')}`));
+    await expect(run).rejects.toMatchObject({ table, message: expect.stringMatching(/outsideTables.*async context/) });
+    expect(await logs.read()).toEqual(['other pool', 'own pool']);
+    await expect(open({ outsideTables: 'logs' })).rejects.toMatchObject({ code: 'STAN_INVALID_OPTION' });
   });
 
   it('may pass a lazy query to allowOutsideWrites()', async () => {
@@ -248,28 +330,62 @@ contract('a service', (t) => {
     expect(await read()).toEqual([]);
   });
 
-  it('warns once for each of the first ten tables that a handler writes through another pool', async () => {
-    const [pool, subject] = [createPool(postgres.url), fresh('paid')];
-    fromPg(pool);
-    const tables = await Promise.all(upTo(11).map(createTable));
-    let runs = 0;
+  it.each([
+    [
+      'rethrows the error',
+      (error: Error, write: Promise<unknown>) => write.catch(() => undefined).then(() => error),
+      'no order 7',
+    ],
+    ['fails with the refusal', (error: Error, write: Promise<unknown>) => write.then(() => error), 'no order 7'],
+    ['masks the error', (_error: Error, write: Promise<unknown>) => write.catch(() => new Error('masked')), 'masked'],
+  ])('logs the refused write of an exception filter that %s', async (_name, replace, expected) => {
+    const [pool, subject, { table, insert }] = [createPool(postgres.url), fresh('paid'), await createTable()];
+    const filter = {
+      catch: (error: Error) => replace(error, pool.query(insert('error'))).then((next) => throwError(() => next)),
+    };
     @Controller()
     class Payments {
-      @StanEventPattern(subject, { inbox, concurrency: 1 })
-      async paid() {
-        for (const { table, insert } of runs === 0 ? tables.slice(0, 1) : tables) {
-          await pool.query(insert('a'));
-          await pool.query(`DELETE FROM ${table}`);
-        }
-        runs += 1;
+      @StanEventPattern(subject, { inbox })
+      @UseFilters(filter)
+      paid() {
+        throw new NonRetriableException('no order 7');
       }
     }
-    const store = new PostgresEventStore(fromPg(createPool(postgres.url)), { schema: postgres.schema() });
-    const { getWarnings } = await start(store, Payments, subject, 2);
-    await t.eventually(() => runs === 2);
-    expect(getWarnings()).toEqual(
-      tables.slice(0, 10).map(({ table }) => expect.stringContaining(`INSERT on ${table}`)),
-    );
+    const store = new PostgresEventStore(fromPg<pg.PoolClient>(pool), { schema: postgres.schema() });
+    const { errors, getWarnings } = await start(store, Payments, subject, 1);
+    await t.eventually(() => errors.length > 0);
+    expect(errors[0]).toMatchObject({ message: expected });
+    expect(getWarnings()).toContainEqual(expect.stringContaining(`INSERT on ${table}`));
+  });
+
+  it("keeps a failed run's TransactionHost from the pool for 30 s", async () => {
+    const [dataSource, subject, { insert, read }] = [
+      await createDataSource(postgres.url),
+      fresh('paid'),
+      await createTable(),
+    ];
+    const host = await createHost(dataSource);
+    let inRun!: ReturnType<typeof AsyncLocalStorage.snapshot>;
+    @Controller()
+    class Payments {
+      @StanEventPattern(subject, { inbox })
+      paid() {
+        inRun = AsyncLocalStorage.snapshot();
+        throw new NonRetriableException('the fraud service is down');
+      }
+    }
+    const sql = fromTransactionHost(host, fromTypeOrm(dataSource).query);
+    const { errors } = await start(new PostgresEventStore(sql, { schema: postgres.schema() }), Payments, subject, 1);
+    await eventually(() => errors.length > 0);
+    await expect(inRun(() => host.tx.query(insert('direct')))).rejects.toThrow();
+    await expect(inRun(() => host.withTransaction(() => host.tx.query(insert('joined'))))).rejects.toThrow();
+    await inRun(() => host.withoutTransaction(() => host.tx.query(insert('audit'))));
+    expect(await read()).toEqual(['audit']);
+
+    const now = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 30_000);
+    const laterTx = inRun(() => host.tx);
+    now.mockRestore();
+    expect(laterTx).toBe(dataSource.manager);
   });
 
   it.each([

@@ -3,7 +3,7 @@ import { UnusableKeyError } from '../errors/delivery.js';
 import { describeValue } from '../errors/describe.js';
 
 /** An inbox id or an entity key, and the option that took it from the payload. */
-interface DerivedKey {
+export interface DerivedKey {
   readonly option: 'inbox.id' | 'version.key';
   readonly derive: (data: never) => unknown;
   readonly key: string;

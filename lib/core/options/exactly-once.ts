@@ -91,7 +91,8 @@ export class InboxOptions {
   @Expect(idExpected, (value) => value === 'header' || value === 'delivery' || isFunction(value))
   declare readonly id: 'header' | 'delivery' | ((data: never) => string | number | bigint);
   /**
-   * The name under which ids are recorded; each consumer applies an event once. 1 to 200 characters.
+   * The name under which ids are recorded; each consumer applies an event once. 1 to 200 characters. If it is set, a
+   * wildcard handler skips an id that it has seen under another subject, instead of making a dead letter.
    * @defaultValue service and subject, as `orders/payment:created`
    */
   @Expect(streamExpected, isKey)

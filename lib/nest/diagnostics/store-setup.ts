@@ -17,6 +17,13 @@ export function checkStoreSetup(store: StanEventStore | undefined, warn: (text: 
   if (typeof warning === 'string') warn(warning);
 }
 
+/** @throws StoreSchemaError (STAN_STORE_SCHEMA) if the prepared store cannot serve a handler with `version` */
+export function assertVersionSetup({ store, transactional }: CheckedHandlers): void {
+  if (transactional.every(({ options }) => options.version === undefined)) return;
+  const error = store?.getVersionSetupError?.();
+  if (isError(error)) throw error;
+}
+
 /** Returns a warning if handlers have no way to write in their transaction. */
 export function checkImplicitTransaction({ store, transactional }: CheckedHandlers): string | undefined {
   const names = transactional.filter(({ callback }) => takesOnlyPayload(callback)).map(({ name }) => name);

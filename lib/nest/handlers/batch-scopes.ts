@@ -47,7 +47,7 @@ export class BatchScopes {
     const consumer = getInboxConsumer(getRecordOwner(handler), options);
     if (options.consumer === undefined) this.claimDefaultConsumer(handler, consumer);
     this.inbox ??= this.openInbox(handler);
-    return { inbox: this.inbox, consumer, name: handler.name, options: handler.options };
+    return { inbox: this.inbox, consumer, name: handler.name, subject: handler.subject, options: handler.options };
   }
 
   private claimDefaultConsumer(handler: SubscribableHandler, consumer: string): void {

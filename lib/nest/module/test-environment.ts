@@ -17,6 +17,8 @@ export interface TestEnvironment {
   readonly onDriverReplaced?: () => void;
   /** Called with the `ServerStan` of a service. */
   readonly onServer?: (server: object) => void;
+  /** Returns the name under which a service keeps its outbox in this store. */
+  readonly nameOutbox?: (service: string, store: object) => string;
   /** Called with the `StanOutbox` of a service. */
   readonly onOutbox?: (outbox: object) => void;
   /** Called with each client and app, which the harness closes if the start fails. */

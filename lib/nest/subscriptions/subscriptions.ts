@@ -47,6 +47,7 @@ import type { HandlerLoad, HandlerSubscription, SubscriptionState } from './hand
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
 import { Startup } from './startup.js';
+import { StrandedEvents } from './stranded-events.js';
 import { toProblemOwner } from './subscribed.js';
 import type { ServerContext } from './subscribed.js';
 
@@ -63,6 +64,7 @@ export class Subscriptions {
   private readonly control: ControlChannel | undefined;
   private readonly pauses: Pauses;
   private readonly startup: Startup;
+  private readonly stranded: StrandedEvents;
   private readonly runId = randomUUID();
   private readonly ledgers: LedgerExchange;
   private lossChecks: PeriodicTask | undefined;
@@ -89,6 +91,7 @@ export class Subscriptions {
     const cluster = getQueriedCluster(options.connection);
     this.ledgers = new LedgerExchange({ runId: this.runId, clientId, cluster }, driver, clock);
     this.startup = new Startup(context, this.problems);
+    this.stranded = new StrandedEvents(context, this.problems);
     this.cronJobs = new CronJobs(context, this.problems, (handler) => this.handlers.get(handler)?.isReceiving === true);
     this.publisher = new DeadLetterPublisher(driver, publish);
     const isNewService = (): boolean => channel?.wasEmpty === true;
@@ -133,6 +136,7 @@ export class Subscriptions {
     this.handlers = this.factory.createSubscriptions(checked, withServiceRecords);
     this.startStallChecks(handlers);
     this.startLossChecks();
+    this.stranded.start(handlers);
     const subscribing = Promise.all([
       ...[...this.handlers.values()].map((subscription) => this.subscribe(subscription)),
       ...toReplayGroups(handlers).map((group, _, groups) => this.openReplayInbox(group, groups)),
@@ -442,6 +446,7 @@ export class Subscriptions {
     this.startup.optional.close();
     this.stallChecks?.stop();
     this.lossChecks?.stop();
+    this.stranded.stop();
     const subscriptions = new Set([...this.handlers.values(), ...this.open]);
     const idle = Promise.all([...[...subscriptions].map((subscription) => subscription.stop()), this.factory.stop()]);
     const limit = pLimit(subscribeConcurrency);

@@ -1,3 +1,4 @@
+import { digestSeparator, latestDigests } from '../../core/store/digest-history.js';
 import type { EntityVersion, ParkedEvent } from '../../core/store/event-store.js';
 import { toStoreKey } from '../../core/store/store-keys.js';
 import type { MongoDocument } from './driver.js';
@@ -8,6 +9,20 @@ export const toKey = (value: unknown, name: string): string => toStoreKey(value,
 /** The `_id` of an entity's version document. MongoDB compares it field by field, in this order. */
 export function entityId({ consumer, stream, key }: Omit<EntityVersion, 'version'>): Omit<EntityVersion, 'version'> {
   return { consumer: toKey(consumer, 'consumer'), stream: toKey(stream, 'stream'), key: toKey(key, 'key') };
+}
+
+/** `prependDigest()` as an expression on an entity's version document. */
+export function toExtendedDigests(digest: string): object {
+  const earlier = { $ifNull: [{ $split: ['$digest', digestSeparator] }, []] };
+  const kept = {
+    $cond: [
+      { $lte: [{ $size: earlier }, latestDigests] },
+      earlier,
+      { $concatArrays: [{ $slice: [earlier, latestDigests - 1] }, { $slice: [earlier, -1] }] },
+    ],
+  };
+  const append = { $concat: ['$$value', digestSeparator, '$$this'] };
+  return { $reduce: { input: kept, initialValue: { $literal: digest }, in: append } };
 }
 
 /** The filter for one parked event. */

@@ -1,4 +1,5 @@
 import { Expect, ExpectDurationMs } from '../../core/options/rules.js';
+import { isNameList } from '../../core/store/refusals.js';
 
 /**
  * The options of `MongoEventStore`.
@@ -37,6 +38,13 @@ export class MongoEventStoreOptions {
    */
   @ExpectDurationMs({ min: 0 })
   readonly lockWaitMs?: number = 20_000;
+  /**
+   * Collections that handlers with `inbox` or `version` may write without their session, such as those of a logger, a cache or
+   * GridFS. A retry repeats these writes.
+   * @defaultValue []
+   */
+  @Expect('an array of names', isNameList)
+  readonly outsideTables?: readonly string[] = [];
 }
 
 export function isPrefix(value: unknown): value is string {

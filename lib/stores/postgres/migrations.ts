@@ -28,9 +28,9 @@ export const marksIndex = 'parked_due';
 export const indexNames: readonly string[] = ['inbox_handled_at', 'parked_early', marksIndex];
 
 /**
- * Statements that create missing indexes, the `digest` of an entity's last event, and a `due` mark on parked events whose
+ * Statements that create missing indexes, the `digest` of an entity's events, and a `due` mark on parked events whose
  * predecessor has been applied, so that the sweep reads only those. They have no migration number: a trigger maintains the marks,
- * and a digest names its version, so every release works with and without them.
+ * and a digest names its version, so older releases work beside them. A handler with `version` needs the column `digest`.
  */
 export function markStatements(schema: string): string[] {
   const name = quoted(schema);

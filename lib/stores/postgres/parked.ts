@@ -174,7 +174,7 @@ export class PostgresParked<Tx> {
         WHERE entity.lowest > v.version + 1
         ORDER BY p.parked_at LIMIT 10000`,
       [Math.round(parkedBefore), ...consumers],
-      scanTimeoutMs,
+      { timeoutMs: scanTimeoutMs },
     );
     return rows.map(toGap);
   }
@@ -190,6 +190,7 @@ export class PostgresParked<Tx> {
          FROM (${isMarked ? `${part('due AND ')} UNION ALL ${part('NOT due AND ')}` : part('')}) AS parts
         GROUP BY stream ORDER BY stream`,
       [...consumers],
+      { mayLackTable: true },
     );
     return rows.map(toStream);
   }
@@ -208,11 +209,12 @@ export class PostgresParked<Tx> {
   private queryParked(
     text: (isMarked: boolean) => string,
     values: readonly unknown[],
-    timeoutMs?: number,
+    { timeoutMs, mayLackTable = false }: { readonly timeoutMs?: number; readonly mayLackTable?: boolean } = {},
   ): Promise<readonly SqlRow[]> {
     return this.sql.poll(async (query) => {
       this.isMarked ||= await this.tables.hasMarks(query);
-      await this.versions.detectDigests(query);
+      // A service polls even if it has never needed the tables, and Postgres would log an error each time.
+      if (!this.isMarked && mayLackTable && !(await this.tables.hasParked(query))) return [];
       return query(text(this.isMarked), values);
     }, timeoutMs);
   }

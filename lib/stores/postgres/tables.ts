@@ -37,13 +37,30 @@ export class Tables<Tx> {
     return this.hasIndexes(query, [marksIndex]);
   }
 
-  async hasDigests(query: Query): Promise<boolean> {
-    const found = await query(
+  /** Returns the error for a table `versions` without the column `digest`. */
+  async checkDigestColumn(): Promise<StoreSchemaError | undefined> {
+    const lacksColumn = await this.sql.transaction((tx) => this.lacksDigestColumn(tx));
+    if (!lacksColumn) return undefined;
+    const problem =
+      'lacks the column "digest" in its table "versions", without which an event that reuses a version would be skipped; ' +
+      "run PostgresEventStore.migrationSql() as the table's owner. With migrate: 'auto', a long transaction such as a " +
+      'backup may have locked the table, and the next start tries again';
+    return new StoreSchemaError(this.schema, newestMigration, newestMigration, { problem });
+  }
+
+  /** Whether the table `parked` exists. */
+  hasParked(query: Query): Promise<boolean> {
+    return this.hasIndexes(query, ['parked_pkey']);
+  }
+
+  private async lacksDigestColumn(tx: Tx): Promise<boolean> {
+    const found = await this.sql.query(
+      tx,
       `SELECT 1 AS there
-         FROM pg_catalog.pg_attribute AS a
-         JOIN pg_catalog.pg_class AS t ON t.oid = a.attrelid
+         FROM pg_catalog.pg_class AS t
          JOIN pg_catalog.pg_namespace AS n ON n.oid = t.relnamespace
-        WHERE n.nspname = '${this.schema}' AND t.relname = 'versions' AND a.attname = 'digest'`,
+        WHERE n.nspname = '${this.schema}' AND t.relname = 'versions'
+          AND NOT EXISTS (SELECT 1 FROM pg_catalog.pg_attribute WHERE attrelid = t.oid AND attname = 'digest')`,
       [],
     );
     return found.length > 0;
@@ -58,7 +75,7 @@ export class Tables<Tx> {
   private async createMarks(): Promise<void> {
     const isComplete = await this.sql.transaction(async (tx) => {
       const query: Query = (text, values) => this.sql.query(tx, text, values);
-      return (await this.hasIndexes(query, indexNames)) && this.hasDigests(query);
+      return (await this.hasIndexes(query, indexNames)) && !(await this.lacksDigestColumn(tx));
     });
     if (isComplete) return;
     for (const statement of markStatements(this.schema)) {

@@ -1,39 +1,21 @@
-import { Logger } from '@nestjs/common';
-
+import { digestSeparator, latestDigests } from '../../core/store/digest-history.js';
 import type { Advance, EntityVersion, VersionedEntity } from '../../core/store/event-store.js';
-import { WarningFilter } from '../../core/util/warning-filter.js';
-import type { Query } from './background-sql.js';
-import { DatabaseError } from './database-error.js';
 import { migrationLock } from './migrations.js';
 import { getCells } from './rows.js';
-import type { SqlRow } from './rows.js';
 import { nameStatement } from './statement-names.js';
 import type { StoreSql } from './store-sql.js';
-import type { Tables } from './tables.js';
 import { transactionInfoColumn } from './transaction-info.js';
 import type { Statement } from './undo-log.js';
 
 /** The table `versions`: the last version of each entity that a consumer has applied. */
 export class PostgresVersions<Tx> {
-  /** Whether the table has the column `digest`, which the store works without. */
-  private hasDigests = false;
-  private readonly warnings = new WarningFilter();
-
-  constructor(
-    private readonly sql: StoreSql<Tx>,
-    private readonly tables: Tables<Tx>,
-  ) {}
-
-  /** Called at the start and by each sweep, since another instance or a migration may add the column later. */
-  async detectDigests(query: Query): Promise<void> {
-    this.hasDigests ||= await this.tables.hasDigests(query);
-  }
+  constructor(private readonly sql: StoreSql<Tx>) {}
 
   async advance(tx: Tx, entity: VersionedEntity): Promise<Advance> {
     const { version, first, mode, unknownKey } = entity;
     // RETURNING reads the row after acquiring its lock, so it sees a park that committed in the meantime.
-    const values = this.hasDigests ? [...toEntityValues(entity), entity.digest ?? null] : toEntityValues(entity);
-    const [advanced] = await this.queryDigests(tx, nameStatement(this.advanceStatement(entity)), values);
+    const values = [...toEntityValues(entity), entity.digest ?? null];
+    const [advanced] = await this.sql.query(tx, nameStatement(this.advanceStatement(entity)), values);
     if (advanced !== undefined) {
       this.sql.undoLog.add(tx, advanced, this.stepBack(entity));
       return Number(getCells(advanced)[0]) > version ? 'nextAndParked' : 'next';
@@ -46,8 +28,8 @@ export class PostgresVersions<Tx> {
     );
     if (stored !== undefined) return Number(getCells(stored)[0]) >= version ? 'stale' : 'early';
     const begins = unknownKey === 'any' && version > first && (await this.tryCreateEntity(tx, entity, version));
-    if (begins && values.length > 4)
-      await this.queryDigests(
+    if (begins)
+      await this.sql.query(
         tx,
         `UPDATE ${this.sql.schema}.versions SET digest = $5 WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = $4`,
         values,
@@ -56,29 +38,13 @@ export class PostgresVersions<Tx> {
   }
 
   async readDigest(tx: Tx, entity: EntityVersion): Promise<string | undefined> {
-    if (!this.hasDigests) {
-      if (this.warnings.allows())
-        new Logger('PostgresEventStore').warn(
-          `the table "versions" of the schema "${this.sql.schemaName}" lacks the column "digest", so a new event that reuses a ` +
-            "version is skipped as a duplicate; run PostgresEventStore.migrationSql() as the table's owner",
-        );
-      return undefined;
-    }
-    const [row = {}] = await this.queryDigests(
+    const [row = {}] = await this.sql.query(
       tx,
       `SELECT digest FROM ${this.sql.schema}.versions WHERE consumer = $1 AND stream = $2 AND key = $3`,
       toEntityValues(entity).slice(0, 3),
     );
     const [digest] = getCells(row);
     return typeof digest === 'string' ? digest : undefined;
-  }
-
-  /** A restore may take the column away again. The event's next delivery then does without it. */
-  private queryDigests(tx: Tx, text: string, values: readonly unknown[]): Promise<readonly SqlRow[]> {
-    return this.sql.query(tx, text, values).catch((error: unknown) => {
-      if (error instanceof DatabaseError && error.code === undefinedColumn) this.hasDigests = false;
-      throw error;
-    });
   }
 
   async skip(tx: Tx, { consumer, stream, key, version }: EntityVersion): Promise<void> {
@@ -99,24 +65,22 @@ export class PostgresVersions<Tx> {
 
   private advanceStatement({ version, first, mode }: VersionedEntity): string {
     const { schema } = this.sql;
-    const [column, value, assignment] = this.hasDigests
-      ? [', digest', ', CAST($5 AS text)', ', digest = $5']
-      : ['', '', ''];
     if (mode === 'latest') {
-      return `INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version${column}) VALUES ($1, $2, $3, $4${value})
-                ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version${assignment}
+      return `INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version, digest)
+                VALUES ($1, $2, $3, $4, CAST($5 AS text))
+                ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version, digest = ${extendedDigests}
                  WHERE stored.version < EXCLUDED.version RETURNING parked_to, ${transactionInfoColumn}`;
     }
     // An early event finds no row, so it does not wait for the transaction of its predecessor.
     if (version > first) {
-      return `UPDATE ${schema}.versions SET version = $4${assignment}
+      return `UPDATE ${schema}.versions AS stored SET version = $4, digest = ${extendedDigests}
                WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = CAST($4 AS bigint) - 1
                RETURNING parked_to, ${transactionInfoColumn}`;
     }
     return `WITH beginning AS MATERIALIZED (SELECT pg_advisory_xact_lock(${this.entityLockKey()}))
-            INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version${column})
-              SELECT ${entityPlaceholders}, CAST($4 AS bigint)${value} FROM beginning
-              ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version${assignment}
+            INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version, digest)
+              SELECT ${entityPlaceholders}, CAST($4 AS bigint), CAST($5 AS text) FROM beginning
+              ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version, digest = ${extendedDigests}
                WHERE stored.version + 1 = EXCLUDED.version RETURNING parked_to, ${transactionInfoColumn}`;
   }
 
@@ -154,8 +118,10 @@ export class PostgresVersions<Tx> {
   }
 }
 
-/** `undefined_column` */
-const undefinedColumn = '42703';
+/** `prependDigest()` for the digest `$5`. */
+const extendedDigests = `(
+  SELECT NULLIF(array_to_string(list[1:${latestDigests}] || list[GREATEST(${latestDigests + 1}, cardinality(list))], '${digestSeparator}'), '')
+    FROM array_prepend(CAST($5 AS text), string_to_array(stored.digest, '${digestSeparator}')) AS list)`;
 
 /** Explicit casts, since Postgres cannot always infer the parameter types. */
 const entityPlaceholders = 'CAST($1 AS text), CAST($2 AS text), CAST($3 AS text)';

@@ -61,6 +61,14 @@ contract('an event that reuses a version', (t) => {
     expect(failures).toEqual([expect.not.stringMatching(/98765|\n|\u202e|x{100}/)]);
   });
 
+  it('is a dead letter if it differs from an earlier version, and skipped if it is a copy of one', async () => {
+    const { publish, failures } = await start();
+    for (const version of [0, 1, 2, 0, 1]) await publish(ticket(version));
+    expect(failures).toEqual([]);
+    for (const version of [0, 1]) await publish(ticket(version, 50));
+    expect(failures).toHaveLength(2);
+  });
+
   it('is a dead letter if another event with that version is parked', async () => {
     const { publish, failures } = await start();
     await publish(ticket(1));

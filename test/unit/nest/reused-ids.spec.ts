@@ -1,10 +1,13 @@
 // @module-tag slow
+import { randomUUID } from 'node:crypto';
 import { Controller, Module } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
-import { ClientStan, StanBatch, StanEventPattern, StanModule, StanOutbox } from 'nestjs-stan';
+import { ClientStan, defineEvents, StanBatch, StanEventPattern, StanModule, StanOutbox } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
+import { z } from 'zod';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 
 describe.each(['handler', 'batch'])('the inbox of a %s', (kind) => {
@@ -72,5 +75,80 @@ describe.each(['handler', 'batch'])('the inbox of a %s', (kind) => {
     for (const week of [1, 2]) await harness.emit('renewal', week, { id: 'x'.repeat(3_000) + String(week) });
     await harness.settle();
     expect(charged).toEqual([1, 2]);
+  });
+});
+
+async function startShop(controller, store = new MemoryEventStore()) {
+  const driver = jetstream({ declare: [{ name: 'orders', subjects: ['orders.>'] }] });
+  @Module({ imports: [StanModule.forRoot({ service: 'shop', driver, store })], controllers: [controller] })
+  class AppModule {}
+  const harness = await StanTestHarness.start({ module: AppModule, broker: 'jetstream', timeoutMs: 20_000 });
+  cleanUpAfterTest(() => harness.close());
+  const listErrors = () => harness.facts('emitted', 'shop:dead').map(({ data }) => data.error.name);
+  return { harness, listErrors };
+}
+
+describe.each(['handler', 'batch'])('the inbox of a wildcard %s', (kind) => {
+  async function publish(inbox, steps = ['placed', 'placed', 'paid'], store?: MemoryEventStore) {
+    const runs: string[] = [];
+    const batch = new StanBatch<{ step: string }>((items) => void runs.push(...items.map(({ step }) => step)), {
+      inbox,
+    });
+    @Controller()
+    class Ledger {
+      @StanEventPattern('orders.*', kind === 'handler' ? { inbox } : {})
+      async record(@Payload() order: { step: string }, @Ctx() context: StanContext) {
+        if (kind === 'handler') runs.push(order.step);
+        else await batch.add(order, context);
+      }
+    }
+    const { harness, listErrors } = await startShop(Ledger, store);
+    for (const step of steps) {
+      await harness.emit(`orders.${step}`, { id: '17', step }, inbox.id === 'header' ? { id: '17' } : {});
+      await harness.advance('1s');
+    }
+    return { runs, errors: listErrors() };
+  }
+
+  it.each(['header', ({ id }) => id])('dead-letters an id from %s that it has under another subject', async (id) => {
+    expect(await publish({ id })).toEqual({ runs: ['placed'], errors: ['ReusedEventIdError'] });
+  });
+
+  it('skips the copies of an id that 2.0 has recorded without its subject', async () => {
+    const store = new MemoryEventStore();
+    await store.transaction((tx) => store.recordInbox(tx, 'shop/orders.*', '17', Date.now()));
+    expect(await publish({ id: 'header' }, ['placed', 'placed'], store)).toEqual({ runs: [], errors: [] });
+  });
+
+  it('skips an id of another subject with inbox.consumer', async () => {
+    expect(await publish({ id: 'header', consumer: 'ledger' })).toEqual({
+      runs: ['placed'],
+      errors: [],
+    });
+  });
+});
+
+describe.each([
+  ['inbox.id', { inbox: { id: ({ id }) => id } }],
+  ['version.key', { version: { stream: 'order', key: ({ id }) => id, version: () => 0 } }],
+])('%s with a contract that adds values', (_option, options) => {
+  const order = z.object({ id: z.string().default(randomUUID), trace: z.string().default(randomUUID) });
+
+  it.each([
+    ['synchronous', order],
+    ['asynchronous', order.refine(async () => true)],
+  ])('makes a dead letter only if a %s schema has generated the key', async (_kind, schema) => {
+    const [runs, events] = [[] as string[], defineEvents({ 'orders.paid': schema })];
+    @Controller()
+    class Payments {
+      @events.EventPattern('orders.paid', options)
+      paid(@Payload() { id }: { id: string }) {
+        runs.push(id);
+      }
+    }
+    const { harness, listErrors } = await startShop(Payments);
+    for (const payload of [{ id: 'given' }, {}]) await harness.emit('orders.paid', payload);
+    await harness.advance('1s');
+    expect([runs, listErrors()]).toEqual([['given'], ['UnusableKeyError']]);
   });
 });

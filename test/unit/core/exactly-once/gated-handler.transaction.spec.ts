@@ -41,21 +41,29 @@ describe('an event store transaction', () => {
     expect(runs).toBe(2);
   });
 
-  it('runs ahead of new transactions after its second conflict', async () => {
-    const [order, third] = [[] as string[], latch()];
+  it.each([
+    [2, ['other handler', 'loser commits', 'same handler']],
+    [4, ['loser commits', 'other handler', 'same handler']],
+  ])('after %i conflicts, ends in the order %j', async (conflicts, expected) => {
+    const [order, lastRun, handler] = [[] as string[], latch(), {}];
     const noPause = { after: (_ms, callback) => (callback(), () => undefined) };
+    // The transactions of a MemoryEventStore would wait for each other anyway.
+    const concurrent = Object.assign(new ConflictingStore(), { transaction: (work) => work({}) });
+    let runs = 0;
     const work = async () => {
-      if (order.push('loser') < 3) throw new Conflict();
-      await third.promise;
+      if ((runs += 1) <= conflicts) throw new Conflict();
+      await lastRun.promise;
       order.push('loser commits');
     };
-    const loser = inTransaction(store, 'count an event', work, noPause);
-    await eventually(() => order.length === 3);
-    const next = inTransaction(store, 'count an event', async () => order.push('new'));
+    const start = (name: string, owner: object) =>
+      inTransaction(concurrent, 'count an event', async () => order.push(name), noPause, owner);
+    const loser = inTransaction(concurrent, 'count an event', work, noPause, handler);
+    await eventually(() => runs > conflicts);
+    const others = [start('other handler', {}), start('same handler', handler)];
     await settled();
-    third.open();
-    await Promise.all([loser, next]);
-    expect(order.slice(3)).toEqual(['loser commits', 'new']);
+    lastRun.open();
+    await Promise.all([loser, ...others]);
+    expect(order).toEqual(expected);
   });
 
   it('runs at most six times, whether the handler or the store hits the conflict', async () => {

@@ -729,10 +729,10 @@ describe('a reused version', () => {
     expect(orders.types()).toEqual(['deliverySkipped']);
   });
 
-  it('is skipped without a comparison if a later version was applied or skipped', async () => {
+  it('is compared after a later version was applied, but not if it was skipped', async () => {
     const orders = new Orders();
     for (const version of [0, 1]) await orders.handle('a', version);
-    expect(await orders.handle('a', 0, 'changed')).toBe('skipped');
+    await expect(orders.handle('a', 0, 'changed')).rejects.toMatchObject({ code: 'STAN_REUSED_VERSION' });
     await orders.store.transaction((tx) =>
       orders.store.skip(tx, { consumer: 'orders', stream: 'ticket', key: 'a', version: 2 }),
     );
