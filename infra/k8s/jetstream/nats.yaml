@@ -8,7 +8,7 @@ metadata:
 data:
   nats.conf: |
     # One of three JetStream servers. SERVER_NAME is nats-0, nats-1 or nats-2.
-    # Compose reads infra/nats/nats.conf. Kubernetes reads only the copy in infra/k8s/jetstream/nats.yaml.
+    # Compose reads infra/nats/nats.conf. Kubernetes reads a copy without sync_interval in infra/k8s/jetstream/nats.yaml.
     server_name: $SERVER_NAME
     port: 4222
     http_port: 8222
@@ -20,7 +20,7 @@ data:
       max_file_store: 8GB
       # A stream in memory could exceed the container's limit.
       max_memory_store: 0
-      # Needed if one power failure can hit all three servers; every publish then waits for the disks.
+      # Needed if one power failure can hit all three servers, as in Compose; every publish then waits for the disks.
       # sync_interval: always
     }
 

@@ -34,8 +34,10 @@ export class PublishTimeoutError extends StanError {
       : 'it is not stored and can be published again';
     const cause = options?.cause;
     let reason = '';
-    if (cause instanceof PublishRefusedError) reason = `; the server's last reply: ${cause.reason}`;
-    else if (cause instanceof StanError) reason = `; ${cause.message}`;
+    if (cause instanceof PublishRefusedError) {
+      const remedy = cause.advice === getAdvice(cause.retryable) ? '' : `; ${cause.advice ?? ''}`;
+      reason = `; the server's last reply: ${cause.reason}${remedy}`;
+    } else if (cause instanceof StanError) reason = `; ${cause.message}`;
     super(
       `no ack for the event on "${subject}" within ${timeoutMs} ms (sent ${formatTimes(attempts)}${reason}); ${advice}`,
       options,

@@ -18,6 +18,18 @@ export function assertDurableChosen(given: StanSubscriptionOptions, owner: strin
 }
 
 /**
+ * Rejects a handler without a durable that has only inherited `startAt: 'first'`.
+ * @throws InvalidOptionError (STAN_INVALID_OPTION)
+ */
+export function assertNoRepeatedHistory({ durableName, startAt }: ResolvedSubscriptionOptions, owner: string): void {
+  if (durableName !== undefined || startAt !== 'first') return;
+  const conflict =
+    "must be set, since without a durable each start would repeat all stored events; set it to 'new', or to 'first' " +
+    'if that is intended. To run the handler in every instance, use broadcast()';
+  throw new InvalidOptionError('startAt', 'a start position', undefined, { owner, conflict });
+}
+
+/**
  * Rejects a lane that would lose its order with a second instance, unless its options say that this is intended.
  * `singleActive` is not implied, since it leaves one instance working, and some lanes only avoid conflicts.
  * @throws InvalidOptionError (STAN_INVALID_OPTION)

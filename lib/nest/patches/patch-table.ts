@@ -56,10 +56,10 @@ export const nestPatches = {
       'an event is acked if a filter returns a value or its error, and a final failure that a filter converts is retried',
   },
   methodTracking: {
-    target: 'InterceptorsConsumer.intercept',
+    target: 'InterceptorsConsumer.intercept; ApplicationConfig.getGlobalPreRequestHooks, if Nest has it',
     scope: 'app',
     appliedAt: 'registration',
-    why: "an interceptor can complete while the method is still running, or hide the method's error",
+    why: "an interceptor can skip the method, complete while it is still running, or hide the method's error",
     ifMissing:
       'an event may be retried, or its transaction committed, while its method is still running or after it has failed',
   },
@@ -87,11 +87,11 @@ export const nestPatches = {
     ifMissing: "the start does not check a handler's pipes, such as a whitelist that removes everything",
   },
   lateGlobals: {
-    target: 'ApplicationConfig.useGlobalPipes, useGlobalGuards, useGlobalInterceptors and useGlobalFilters',
+    target: 'ApplicationConfig.useGlobalPipes, useGlobalGuards, useGlobalInterceptors, useGlobalFilters and registerPreRequestHook',
     scope: 'app',
     appliedAt: 'registration',
     why: 'a hybrid app silently ignores them for handlers that are already registered',
-    ifMissing: 'there is no warning when they are called too late',
+    ifMissing: 'a call that comes too late does not throw, and events are handled without what it sets',
   },
   httpListen: {
     target: 'listen() of the HTTP adapter, on Nest 10',

@@ -1,3 +1,5 @@
+import { getCauseChain } from '../../core/errors/cause-chain.js';
+
 /* The subset of the official driver that the store uses. These methods exist in every version since 3.6. */
 
 export interface MongoSession {
@@ -106,17 +108,14 @@ export function getCollection(database: unknown, name: string, timeoutMs?: numbe
   };
 }
 
-/** Yields the error and its causes, since app code may have wrapped the driver's error. */
-function* walkCauses(error: unknown): Generator<object> {
-  for (let depth = 0; depth < 5 && typeof error === 'object' && error !== null; depth += 1) {
-    yield error;
-    error = (error as { cause?: unknown }).cause;
-  }
+/** The error and its causes, since app code may have wrapped the driver's error. */
+function listCauses(error: unknown): object[] {
+  return getCauseChain(error).filter((link) => typeof link === 'object' && link !== null);
 }
 
 /** A client with `promoteValues: false` leaves the code as an `Int32`. */
 export function hasCode(error: unknown, ...codes: readonly number[]): boolean {
-  return [...walkCauses(error)].some((link) => {
+  return listCauses(error).some((link) => {
     const { code } = link as { code?: { valueOf?(): unknown } | null };
     return codes.includes(code?.valueOf?.() as number);
   });
@@ -151,7 +150,7 @@ export function loseRace(error: unknown): never {
 
 /** `TransientTransactionError` allows retrying the transaction, `UnknownTransactionCommitResult` only the commit. */
 export function hasLabel(error: unknown, label: string): boolean {
-  return [...walkCauses(error)].some((link) => {
+  return listCauses(error).some((link) => {
     const { hasErrorLabel } = link as { hasErrorLabel?: (label: string) => boolean };
     return hasErrorLabel?.call(link, label) ?? false;
   });
@@ -163,7 +162,7 @@ export function hasLabel(error: unknown, label: string): boolean {
  */
 export function isUnreachable(error: unknown): boolean {
   const namePattern = /^Mongo(Network|ServerSelection|PoolCleared|Topology)/;
-  return [...walkCauses(error)].some((link) => namePattern.test((link as { name?: string }).name ?? ''));
+  return listCauses(error).some((link) => namePattern.test((link as { name?: string }).name ?? ''));
 }
 
 /** The server's error code for a missing privilege. */
