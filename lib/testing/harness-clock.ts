@@ -37,9 +37,11 @@ export class HarnessClock {
   }
 
   /** Call it before the server listens. */
-  addServer(server: ServerStan): void {
+  addServer(server: ServerStan, isFirstApp: boolean): void {
     this.servers.push(server);
-    if (this.appClock !== undefined) server.serverLifecycle.useClock(this.appClock);
+    // Time stands still here. No event precedes the first app, so an age of 1 ms lets `startAt: 'new'` cover its own events.
+    const ageMs = isFirstApp ? 1 : 0;
+    if (this.appClock !== undefined) server.serverLifecycle.useClock(this.appClock, ageMs);
   }
 
   addOutbox(outbox: StanOutbox): void {

@@ -179,6 +179,17 @@ contract(
       await expect(createJob(expression, options).start()).rejects.toThrow(message);
     });
 
+    it('share a subject with another service only if both schedules mean the same', async () => {
+      const subject = fresh('jobs');
+      const start = (expression: string, timeZone: string) => {
+        const job = createJob(expression, { timeZone }, subject);
+        return job.start({ service: job.service });
+      };
+      await start('0 2 * * mon', 'UTC');
+      await start('0 0 2 * * MON', 'Etc/UTC');
+      await expect(start('1 0 2 * * mon', 'UTC')).rejects.toThrow('the times of both schedules');
+    });
+
     it('point to the subject if they get the option name of @nestjs/schedule', () => {
       expect(() => createJob('0 2 * * *', { name: 'export' } as never)).toThrow('the subject, which is the first');
     });

@@ -30,12 +30,11 @@ contract('instances of a forRoot() service', (t) => {
     await client.emitAsync(subject, 'old');
     // A broadcast reaches back by the real time that its start has taken, in which a virtual clock stands still.
     await t.pass(t.broker.hasVirtualClock ? 60_000 : 1_000);
-    const { log } = await start();
+    await start();
     await start();
     await client.emitAsync(subject, 'new');
     await eventually(() => seen.length >= 2);
     expect(seen).toEqual(['new', 'new']);
-    expect(JSON.stringify(log)).not.toContain('whole history');
   });
 
   it.each<StanSubscriptionOptions>([
@@ -203,10 +202,10 @@ contract('instances of a forRoot() service', (t) => {
     },
   );
 
-  it('warn that a handler without a durable replays the history, unless it sets startAt', async () => {
-    const warnings = async (handler: StanSubscriptionOptions) => JSON.stringify((await setUp(handler).start()).log);
-    expect(await warnings({ queueGroup: false, durableName: false })).toContain('replays the whole history');
-    expect(await warnings({ durableName: false, startAt: 'first' })).not.toContain('replays the whole history');
+  it('fail to start with a handler that has neither a durable nor a startAt', async () => {
+    for (const handler of [{ durableName: false }, { queueGroup: false, durableName: false }] as const)
+      await expect(setUp(handler).start()).rejects.toThrow(/"startAt" of Listener.handle must be set.*broadcast\(\)/);
+    await setUp({ durableName: false, startAt: 'first' }).start();
   });
 
   it('subscribe nothing with publishOnly, and are healthy', async () => {

@@ -102,12 +102,12 @@ contract('a forRoot() service', (t) => {
     await eventually(() => seen.count === 1);
   });
 
-  it('warns once about a pipe registered too late for events, but not about one registered in time', async () => {
+  it('rejects a pipe that is set too late for events, and applies one that is set in time', async () => {
     const subject = fresh('tickets');
     const seen = new Recorder();
     const controllers = [listenerFor(subject, {}, (data, context) => seen.add(data, context))];
     const pipe = { transform: (value: unknown) => (typeof value === 'number' ? value + 1 : value) };
-    const { app, client, log } = await startServiceApp(t.broker, {
+    const { app, client } = await startServiceApp(t.broker, {
       options: { service: fresh('orders') },
       controllers,
       start: async (starting) => {
@@ -115,14 +115,45 @@ contract('a forRoot() service', (t) => {
         await startService(starting, 0, '127.0.0.1');
       },
     });
-    const warnings = () => log.filter(({ text }) => text.includes('was called too late')).map(({ text }) => text);
-    expect(warnings()).toEqual([]);
-    app.useGlobalPipes(pipe);
-    app.useGlobalPipes(pipe);
-    expect(warnings()).toEqual([expect.stringMatching(/^useGlobalPipes\(\) .* call it before startService\(\)/)]);
+    expect(() => app.useGlobalPipes(pipe)).toThrow(/useGlobalPipes\(\) .* make this call before startService\(\)/);
     await client.emitAsync(subject, 1);
     await eventually(() => seen.count === 1);
     expect(seen.data).toEqual([2]);
+  });
+
+  it('does not connect a server again that the app has connected with deferInitialization', async () => {
+    const subject = fresh('tickets');
+    const seen = new Recorder();
+    const { app, client } = await startServiceApp(t.broker, {
+      options: { service: fresh('orders') },
+      controllers: [listenerFor(subject, {}, (data, context) => seen.add(data, context))],
+      start: (starting) => {
+        starting.connectMicroservice({ strategy: starting.get(ServerStan) }, { deferInitialization: true });
+        return startService(starting, 0, '127.0.0.1');
+      },
+    });
+    expect(app.getMicroservices()).toHaveLength(1);
+    await client.emitAsync(subject, 1);
+    await eventually(() => seen.count === 1);
+  });
+
+  it("with startAt: 'new', skips the history, but handles what its app has published before the subscription", async () => {
+    const subject = fresh('tickets');
+    await emitAll(await t.client(), subject, [0]);
+    // The start reaches back by the real time that it has taken, in which a virtual clock stands still.
+    await t.pass(t.broker.hasVirtualClock ? 60_000 : 500);
+    const seen = new Recorder();
+    await startServiceApp(t.broker, {
+      options: { service: fresh('orders') },
+      controllers: [listenerFor(subject, { startAt: 'new' }, (data, context) => seen.add(data, context))],
+      start: async (app) => {
+        await app.listen(0, '127.0.0.1');
+        await t.pass(500);
+        await app.get(ClientStan).emitAsync(subject, 1);
+        await startService(app);
+      },
+    });
+    await eventually(() => expect(seen.data).toEqual([1]));
   });
 
   it('explains the fix if a guard written for HTTP rejects its events', async () => {
@@ -140,10 +171,10 @@ contract('a forRoot() service', (t) => {
     );
   });
 
-  it('warns if a manually connected server also receives each event', async () => {
+  it('fails to start if a manually connected server would also run each event', async () => {
     const { url: servers, clusterId, driver } = t.broker;
     const startBeside = async (group: string, transportId: symbol) => {
-      const { log } = await startServiceApp(t.broker, {
+      await startServiceApp(t.broker, {
         options: { service: 'orders' },
         controllers: [listenerFor(fresh('tickets'), {}, () => undefined)],
         start: async (app) => {
@@ -154,11 +185,10 @@ contract('a forRoot() service', (t) => {
           await startService(app, 0, '127.0.0.1');
         },
       });
-      return log.some(({ text }) => text.includes('each event is handled twice'));
     };
-    expect(await startBeside('shop', STAN_TRANSPORT)).toBe(true);
-    expect(await startBeside('orders', STAN_TRANSPORT)).toBe(false);
-    expect(await startBeside('shop', Symbol('east'))).toBe(false);
+    await expect(startBeside('shop', STAN_TRANSPORT)).rejects.toThrow('matches two ServerStan');
+    await startBeside('orders', STAN_TRANSPORT);
+    await startBeside('shop', Symbol('east'));
   });
 
   it('is shared by all modules that import it', async () => {

@@ -61,6 +61,7 @@ export async function createSubscription(
       clock,
       events,
       options: { connection: { clientId: 'orders-0' }, drainTimeoutMs: 1, ...server },
+      getAppAgeMs: () => 2_000,
       isNewService: () => isNewService,
     },
   );

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import { setImmediate } from '../../core/util/clock.js';
+import { afterMicrotasks } from '../../core/util/clock.js';
 
 /** The `emit()` calls of one run of a handler that are not stored yet, and whose error the app does not handle. */
 export class RunEmits {
@@ -43,7 +43,7 @@ export class RunEmits {
   private async waitFor(open: Map<object, Error | undefined>): Promise<void> {
     if (this.pendingCount > 0) await new Promise<void>((resolve) => (this.onSettled = resolve));
     // An `await` that has begun subscribes in a later microtask, and then takes over the error.
-    if (open.size > 0) await new Promise((resolve) => setImmediate(resolve));
+    if (open.size > 0) await afterMicrotasks();
     const [error] = open.values();
     open.clear();
     if (error !== undefined) throw error;

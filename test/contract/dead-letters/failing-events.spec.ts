@@ -76,6 +76,7 @@ contract(
       skip(t.broker.driver === undefined, 'STAN does not record where a durable has started');
       const { subject, runs, start, add } = setUp({ startAt: 'new', maxDeliveries: 1_000 });
       await emitAll(await t.client(), subject, ['old']);
+      await t.pass(100);
       await emitAll((await start()).client, subject, ['bad']);
       await eventually(() => runs.length > 0);
       // Up to nats-server 2.12 the ack floor is still 0, and later it is just before the start.
@@ -96,12 +97,14 @@ contract(
       await app.close();
       // Up to nats-server 2.12, `created` may be the time of a restart.
       const created = new Date(Date.now() + 60_000).toISOString();
+      // That date is the start of a consumer with the policy 'new', as that of a cron job or of an earlier release.
+      const toRestarted = (consumer) => ({ ...consumer, created, config: { ...consumer.config, deliver_policy: 'new' } });
       const { listConsumers } = JetStreamApi.prototype;
       const spy = vi.spyOn(JetStreamApi.prototype, 'listConsumers');
       onTestFinished(() => spy.mockRestore());
       spy.mockImplementation(async function* (this: JetStreamApi, ...args) {
         for await (const page of listConsumers.apply(this, args))
-          yield { ...page, items: page.items.map((consumer) => ({ ...consumer, created })) };
+          yield { ...page, items: page.items.map(toRestarted) };
       });
       expect(await add('1')).toMatchObject({ exitCode: 0, err: expect.stringContaining('seems to have started') });
       spy.mockRestore();

@@ -46,9 +46,10 @@ contract(
         expect(usage.bytes).toBeLessThanOrEqual(40_000);
         expect(state.rejected).toBeGreaterThan(0);
         expect((await run('drop', '--all')).exitCode).toBe(0);
-        expect(JSON.stringify(await new StanHealthIndicator({ server }).check())).toMatch(
-          `nats stream edit ${stream} --max-bytes=100000`,
-        );
+        const health = JSON.stringify(await new StanHealthIndicator({ server }).check());
+        expect(health).toMatch(`nats stream edit ${stream} --max-bytes=100000`);
+        // A replay of a large event refers to its closed dead letter.
+        expect(health).not.toMatch('purge');
       },
     );
 

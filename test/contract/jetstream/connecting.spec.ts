@@ -11,6 +11,7 @@ import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js'
 import { fresh } from '../../support/fresh.js';
 import { startRealServer } from '../../support/real-server.js';
 import { collectingLogger, startStanApp, startStanClient } from '../../support/stan-app.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually } from '../../support/wait.js';
 
 /** Enough to handle and publish events on existing streams. The manual's whole list is in faults/permissions. */
@@ -42,6 +43,21 @@ contract(
         /JetStream is not enabled there; check servers.*-js.*leave out driver: jetstream\(\)/,
       );
       await expect(connecting).rejects.not.toThrow(/clusterId/);
+    });
+
+    it('keeps reconnecting while an async authenticator rejects', async () => {
+      const server = await startRealServer({ kind: 'jetstream', args: ['--auth', 'abc'] });
+      const proxy = await startTcpProxy(() => Number(new URL(server.url).port));
+      let failures = 0;
+      const authenticator = async () => {
+        if (failures-- > 0) throw new Error('the vault is down');
+        return { auth_token: 'abc' };
+      };
+      const client = await t.client({ servers: proxy.url, connection: { authenticator } });
+      failures = 2;
+      proxy.cut();
+      await eventually(() => failures < 0);
+      await client.emitAsync('paid', 1);
     });
 
     it('works with minimal permissions, and a custom inboxPrefix', async () => {

@@ -1,7 +1,7 @@
 // Nest's NATS transport handles requests and this transport handles events, on the same server.
 import { Controller } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { ClientProxyFactory, EventPattern, MessagePattern, Payload, Transport } from '@nestjs/microservices';
+import { ClientProxyFactory, MessagePattern, Payload, Transport } from '@nestjs/microservices';
 import { durableQueue, ServerStan, StanEventPattern } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { firstValueFrom } from 'rxjs';
@@ -15,10 +15,10 @@ import { eventually, latch } from '../../support/wait.js';
 contract(
   "requests over Nest's NATS transport",
   (t) => {
-    /** A shop with a request handler, an event handler, and a handler that specifies no transport. */
+    /** A shop with a request handler and an event handler. */
     async function startShop(requests: string, mayReply: Promise<void> = Promise.resolve()) {
       const root = fresh('shop');
-      const [placed, paid] = [`${root}.placed`, `${root}.paid`];
+      const placed = `${root}.placed`;
       const seen: string[] = [];
       @Controller()
       class Shop {
@@ -31,11 +31,6 @@ contract(
         @StanEventPattern(placed)
         placed(@Payload() id: number) {
           seen.push(`placed ${id}`);
-        }
-
-        @EventPattern<string>(paid)
-        paid(@Payload() id: number) {
-          seen.push(`paid ${id}`);
         }
       }
       const { url: servers } = t.broker;
@@ -51,7 +46,7 @@ contract(
       cleanUpAfterTest(() => nats.close());
       const warnings = () => logger.lines.filter(({ level }) => level === 'warn').map(({ text }) => text);
       const ask = (id: number) => firstValueFrom(nats.send<unknown>(`${root}${requests}`, id));
-      return { root, placed, paid, seen, warnings, ask, client: await t.client({ driver }) };
+      return { root, placed, seen, warnings, ask, nats, client: await t.client({ driver }) };
     }
 
     it('get replies while events are being handled', async () => {
@@ -75,12 +70,10 @@ contract(
       );
     });
 
-    it('a plain @EventPattern runs on both transports, with a warning', async () => {
-      const { paid, seen, warnings, client } = await startShop('-price.get');
-      await client.emitAsync(paid, 7);
-      await eventually(() => expect(seen).toEqual(['paid 7', 'paid 7']));
-      await eventually(() => expect(warnings().filter((text) => text.includes('handled twice'))).toHaveLength(1));
-      expect(warnings().join('\n')).toContain('Shop.paid has a plain @EventPattern');
+    it("come from a client whose events reach this transport's handlers unwrapped", async () => {
+      const { placed, seen, nats } = await startShop('-price.get');
+      nats.emit(placed, 7);
+      await eventually(() => expect(seen).toEqual(['placed 7']));
     });
   },
   { clock: 'real', needs: ['nack'] },

@@ -47,3 +47,37 @@ contract('a new service beside the consumer of another client', (t) => {
     await eventually(() => expect(seen).toEqual([1, 2]));
   });
 });
+
+contract("a new durable beside the service's default durable", (t) => {
+  const own = { queueGroup: 'welcome', durableName: 'welcome' };
+
+  /** The default durable has acked the first of two events. */
+  async function setUp(server) {
+    const { stream, subject, manager, publish } = await createOperatorStream(t, {});
+    const seen = [];
+    const start = (...handlers) =>
+      t.app({ controllers: handlers.map((options) => listenerFor(subject, options, (id) => void seen.push(id))), server });
+    const first = await start({});
+    await publish(1);
+    await eventually(async () => (await manager.consumers.list(stream).next())[0].ack_floor.stream_seq === 1);
+    await first.close();
+    await publish(2);
+    return { seen, start };
+  }
+
+  it.each([
+    ['service', () => ({ service: fresh('mail') })],
+    ['subscription', () => ({ subscription: durableQueue(fresh('mail')) })],
+  ])('needs a startAt if no handler uses the durable of the option %s any more', async (_, createOptions) => {
+    const { seen, start } = await setUp(createOptions());
+    await expect(start(own)).rejects.toThrow(/"startAt" .* acked up to 1; .*startAt: { sequence: 2 }/);
+    await start({ ...own, startAt: { sequence: 2 } });
+    await eventually(() => expect(seen).toEqual([1, 2]));
+  });
+
+  it('starts at the first event if a handler still uses the default durable', async () => {
+    const { seen, start } = await setUp({ service: fresh('mail') });
+    await start({}, own);
+    await eventually(() => expect(seen.toSorted()).toEqual([1, 1, 2, 2]));
+  });
+});

@@ -170,7 +170,7 @@ contract(
         ]);
       });
 
-      it('runs the processing hooks around a request, and the handler even if the start hook fails', async () => {
+      it('runs the processing hooks around a request, and replies with an error if the start hook fails', async () => {
         const calls: unknown[] = [];
         const { ask, app } = await start(() => void calls.push('handler'));
         // Nest 11.0 has no setters for them.
@@ -183,8 +183,9 @@ contract(
           onProcessingEndHook: () => calls.push('end'),
         });
         await ask();
-        await ask();
-        expect(calls).toEqual([STAN_TRANSPORT, true, 'handler', 'end', 'handler', 'end']);
+        await expect(ask()).rejects.toMatchObject({ message: 'Internal server error' });
+        expect(calls).toEqual([STAN_TRANSPORT, true, 'handler', 'end']);
+        expect(JSON.stringify(app.log)).toContain('the hook is broken');
       });
     });
 

@@ -137,12 +137,14 @@ describe.each(hardestValues)('%s', (_name, make) => {
     await server.close();
   });
 
-  it('thrown by a start hook before it starts the handler still lets the handler run', async ({ skip }) => {
+  it('thrown by a start hook before it starts the handler fails the run', async ({ skip }) => {
     skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const { server, listen, deliver } = await serve(() => undefined);
     server.setOnProcessingStartHook(() => raise(make()));
+    const failures: unknown[] = [];
+    server.on('handlerError', ({ next }) => failures.push(next));
     await listen();
-    expect((await deliver('1')).acks).toBe(1);
+    expect([(await deliver('1')).acks, failures]).toEqual([0, ['redelivery']]);
   });
 
   it('thrown by a deserializer makes the event undecodable', async () => {

@@ -150,6 +150,23 @@ describe('processing hooks', () => {
     expect(ended[0]).toBeInstanceOf(StanContext);
   });
 
+  it('that reject before done fail the run, and a later done does not start the handler', async ({ skip }) => {
+    skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
+    let runs = 0;
+    const { server, driver } = await startServer({ 'ticket:created': () => (runs += 1) });
+    let start: (() => unknown) | undefined;
+    const hook = (_transportId: unknown, _context: unknown, done: () => unknown): Promise<never> => {
+      start = done;
+      return Promise.reject(new Error('no tenant'));
+    };
+    server.setOnProcessingStartHook(hook as never);
+    const message = driver.subscriptionOf('ticket:created').deliver();
+    await settled();
+    await start!();
+    expect([runs, message!.acks]).toEqual([0, 0]);
+    expect(lines.filter((line) => line.includes('no tenant'))).toEqual([expect.stringContaining('left for redelivery')]);
+  });
+
   it('that start a handler without awaiting it do not see its failure', async ({ skip }) => {
     skip(!hasProcessingHooks, 'this version of Nest has no processing hooks');
     const { server, driver } = makeServer();

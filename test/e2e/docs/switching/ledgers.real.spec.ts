@@ -105,17 +105,15 @@ describe.skipIf(!hasServers)('switching (needs npm run server:install)', { timeo
       await annotate(ledger.describe());
     });
 
-    it('misreads events in both directions without the serializer and deserializer, and warns', async () => {
+    it('reads old events without the serializer, but an old handler misreads new ones', async () => {
       const { start, oldClient } = await startSystem('nats');
       const old = await start('before');
-      const switched = await start('after', { edits: [[/serializer: .*\s+deserializer: .*/, '']] });
+      const switched = await start('after', { edits: [[/serializer: .*/, '']] });
       await oldClient.call('emit', createTicket(1));
       await switched.call('emit', createTicket(2));
-      await eventually(() =>
-        expect(switched.saved).toContainEqual({ pattern: 'ticket.updated', data: createTicket(1) }),
-      );
+      await eventually(() => expect(switched.saved).toContainEqual(createTicket(1)));
       await eventually(() => expect(old.saved).toContainEqual(createTicket(2).data));
-      expect(switched.warnings).toEqual([expect.stringContaining('deserializer')]);
+      expect(switched.warnings).toEqual([]);
     });
   });
 

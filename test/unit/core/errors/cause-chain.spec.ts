@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { isOutageError } from '../../../../lib/core/delivery/failures/outage-errors.js';
 import { describeCauses, getCauseChain } from '../../../../lib/core/errors/cause-chain.js';
 
 it('describes each cause that adds something', () => {
@@ -28,4 +29,11 @@ it('survives circular chains, endless chains and getters that throw', () => {
     },
   });
   expect([getCauseChain(hostile), getCauseChain(null)]).toEqual([[hostile], [null]]);
+});
+
+it('follows both errors of a SuppressedError, so that neither hides an outage', () => {
+  const [outage, other] = [Object.assign(new Error('no'), { code: 'ECONNREFUSED' }), new Error('the file is gone')];
+  expect(isOutageError(new SuppressedError(other, new Error('query failed', { cause: outage })))).toBe(true);
+  expect(isOutageError(new SuppressedError(outage, other))).toBe(true);
+  expect(describeCauses(new SuppressedError(other, 'the disk is full'))).toEqual(['the disk is full']);
 });

@@ -123,9 +123,9 @@ describe('an error inside a thrown value', () => {
     expect(thrown.error).toBe(error);
   });
 
-  it('is not shown if the value is circular', () => {
+  it('is reduced in a circular value too', () => {
     const thrown = { error };
-    expect(errorText(Object.assign(thrown, { self: thrown }))).toBe('{ error, self }');
+    expect(errorText(Object.assign(thrown, { self: thrown }))).toBe(JSON.stringify({ error: shown, self: '{ error, self }' }));
   });
 });
 
@@ -139,4 +139,38 @@ it('names the class of a nested error that shows no message', () => {
   class OutOfStock extends Error {}
   const masked = Object.assign(new OutOfStock('secret'), { toJSON: () => ({ detail: 'secret' }) });
   expect(errorText([new OutOfStock(), masked])).toBe('[{"name":"OutOfStock","message":""},{"name":"OutOfStock"}]');
+});
+
+describe('the details of an exception', () => {
+  it('keep a BigInt as its digits', () => {
+    expect(errorText(new RpcException({ order: { id: 7n }, reason: 'no stock' }))).toBe(
+      '{"order":{"id":"7"},"reason":"no stock"}',
+    );
+  });
+
+  it.each([
+    ['a cycle', (details) => Object.assign(details, { order: { details } })],
+    ['a toJSON() that throws', (details) => Object.assign(details, { order: { toJSON: () => JSON.parse('') } })],
+    ['a getter that throws', (details) => Object.defineProperty(details, 'order', { enumerable: true, get: BigInt })],
+  ])('survive %s, with only the keys of nested objects', (_, spoil) => {
+    const details = spoil({ reason: 'no stock', config: { token: 'secret' } });
+    expect(JSON.parse(errorText(new RpcException(details)))).toEqual({
+      reason: 'no stock',
+      config: '{ token }',
+      order: expect.any(String),
+    });
+  });
+
+  it('show only the keys of an instance with a cycle, such as a request', () => {
+    class Request {
+      header = 'Authorization: secret';
+      socket = { request: this };
+    }
+    expect(errorText(new Request())).toBe('{ header, socket }');
+  });
+});
+
+it('gives both reasons of a SuppressedError, the earlier one first', () => {
+  const error = new SuppressedError(new Error('the file is gone'), new Error('the disk is full'), 'disposal failed');
+  expect(errorText(error)).toBe('disposal failed: the disk is full; the file is gone');
 });

@@ -116,6 +116,11 @@ const table: Partial<Record<base.StanErrorCode, Row>> = {
     retryable: true,
     says: ['"ticket:updated" is still running event 7, 30000 ms after', 'the cause', 'own calls a timeout'],
   },
+  STAN_HANDLER_SKIPPED: {
+    error: new errors.HandlerSkippedError({ cause }),
+    retryable: true,
+    says: ["without calling the handler's method", 'return EMPTY'],
+  },
   STAN_BATCH_RERUN: {
     error: new errors.BatchRerunError('ticket:updated', 7, { cause }),
     retryable: true,

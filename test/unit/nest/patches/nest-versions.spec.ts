@@ -417,7 +417,7 @@ describe('on every version of Nest', () => {
   });
 });
 
-it('warns about a late global pipe of a standalone microservice only on Nest 10', async () => {
+it('rejects a late global pipe of a standalone microservice', async () => {
   @Controller()
   class Orders {
     @StanEventPattern('placed')
@@ -425,9 +425,8 @@ it('warns about a late global pipe of a standalone microservice only on Nest 10'
       // Only its registration matters.
     }
   }
-  const { app, warnings } = await startFakeApp({ controllers: [Orders] });
-  app.useGlobalPipes(new ValidationPipe());
-  expect(warnings().some((text) => text.includes('useGlobalPipes() was called too late'))).toBe(nestMajor < 11);
+  const { app } = await startFakeApp({ controllers: [Orders] });
+  expect(() => app.useGlobalPipes(new ValidationPipe())).toThrow('comes too late');
 });
 
 it('waits for no port in an app without HTTP on Nest 9, whose adapter is null', () => {

@@ -45,11 +45,30 @@ describe('the patches of Nest', () => {
     ]);
   });
 
-  it('warn once about a global pipe that is set after registration', async () => {
-    const { app, warnings } = await startFakeApp({ controllers: [Orders], isHybrid: true });
-    app.useGlobalPipes(new ValidationPipe());
-    app.useGlobalPipes(new ValidationPipe());
-    expect(warnings().filter((text) => text.includes('useGlobalPipes() was called too late'))).toHaveLength(1);
+  it.for(['useGlobalPipes', 'useGlobalGuards', 'useGlobalInterceptors', 'useGlobalFilters', 'registerPreRequestHook'])(
+    'make %s() throw after registration',
+    async (method, { skip }) => {
+      const { app } = await startFakeApp({ controllers: [Orders], isHybrid: true });
+      const target = method in app ? app : app.getMicroservices()[0];
+      skip(!(method in target), 'this version of Nest has no pre-request hooks');
+      expect(() => target[method](new ValidationPipe())).toThrow(new RegExp(`of ${method}.* too late.*getType`));
+    },
+  );
+
+  it.each([
+    ['does not inherit it', [Orders], [{}], false, false],
+    ['has no handlers', [], [{}], true, false],
+    ['only publishes', [Orders], [{ publishOnly: true }], true, false],
+    ['follows one that only publishes', [Orders], [{ publishOnly: true }, {}], true, true],
+  ])('reject a late global only for subscribed handlers, if the server %s', async (_, controllers, servers, inheritAppConfig, throws) => {
+    const app = await NestFactory.create(moduleOf({ controllers }), { logger: false, abortOnError: false });
+    cleanUpAfterTest(() => app.close());
+    for (const options of servers) {
+      const strategy = new ServerStan({ clusterId: 'shop', clientId: 'orders-0', ...options }, () => new FakeDriver());
+      app.connectMicroservice({ strategy }, { inheritAppConfig });
+    }
+    const [outcome] = await Promise.allSettled([Promise.try(() => void app.useGlobalPipes(new ValidationPipe()))]);
+    expect(outcome.status).toBe(throws ? 'rejected' : 'fulfilled');
   });
 
   it('let setTransportId() choose the handlers again after registration', async () => {

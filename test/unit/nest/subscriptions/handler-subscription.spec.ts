@@ -47,8 +47,18 @@ describe('the request to the driver', () => {
   });
 
   it.each([
-    [{ startAt: 'new' }, 'sessionLost', { agoMs: 500 }],
-    [{ startAt: 'new' }, 'transportLost', 'new'],
+    ['a handler', { agoMs: 2_000 }, {}],
+    ['a cron job', 'new', { cron: { expression: '0 2 * * *' } }],
+    ['a replay inbox', 'new', { isReplay: true }],
+  ])("with startAt: 'new', the durable group of %s starts at %j", async (_, startAt, subscribed) => {
+    const { open } = await createSubscription({ startAt: 'new' }, { subscribed });
+    expect(open.starts).toEqual([startAt]);
+  });
+
+  it.each([
+    [{ startAt: 'new' }, 'sessionLost', { agoMs: 2_000 }],
+    [{ startAt: 'new', queueGroup: false }, 'sessionLost', { agoMs: 500 }],
+    [{ startAt: 'new', queueGroup: false }, 'transportLost', 'new'],
     [{ startAt: 'new', durableName: false }, 'sessionLost', 'new'],
     [{ startAt: 'first' }, 'sessionLost', 'first'],
   ])('with %j, a paused start and %s, starts at %j', async (options, type, startAt) => {
