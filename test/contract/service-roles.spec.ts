@@ -1,6 +1,6 @@
 // @module-tag slow
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
-import { broadcast, NonRetriableException } from 'nestjs-stan';
+import { broadcast, ClientStan, NonRetriableException, startService } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';
 import { replaySubject } from '../../lib/core/dead-letters/dead-letter.js';
@@ -206,6 +206,24 @@ contract('instances of a forRoot() service', (t) => {
     for (const handler of [{ durableName: false }, { queueGroup: false, durableName: false }] as const)
       await expect(setUp(handler).start()).rejects.toThrow(/"startAt" of Listener.handle must be set.*broadcast\(\)/);
     await setUp({ durableName: false, startAt: 'first' }).start();
+  });
+
+  it("with startAt: 'new', skip the history, but handle what their app has published before it subscribed", async () => {
+    const [subject, seen] = [fresh('tickets'), []];
+    await (await t.client()).emitAsync(subject, 'old');
+    await t.pass(t.broker.hasVirtualClock ? 60_000 : 500);
+    await startServiceApp(t.broker, {
+      options: { service: fresh('orders') },
+      controllers: [listenerFor(subject, { startAt: 'new' }, (data) => void seen.push(data))],
+      start: async (app) => {
+        await app.listen(0, '127.0.0.1');
+        // The start is a time relative to the request, so a slow request moves it.
+        if (!t.broker.hasVirtualClock) await t.pass(500);
+        await app.get(ClientStan).emitAsync(subject, 'own');
+        await startService(app);
+      },
+    });
+    await eventually(() => expect(seen).toEqual(['own']));
   });
 
   it('subscribe nothing with publishOnly, and are healthy', async () => {

@@ -137,25 +137,6 @@ contract('a forRoot() service', (t) => {
     await eventually(() => seen.count === 1);
   });
 
-  it("with startAt: 'new', skips the history, but handles what its app has published before the subscription", async () => {
-    const subject = fresh('tickets');
-    await emitAll(await t.client(), subject, [0]);
-    // The start reaches back by the real time that it has taken, in which a virtual clock stands still.
-    await t.pass(t.broker.hasVirtualClock ? 60_000 : 500);
-    const seen = new Recorder();
-    await startServiceApp(t.broker, {
-      options: { service: fresh('orders') },
-      controllers: [listenerFor(subject, { startAt: 'new' }, (data, context) => seen.add(data, context))],
-      start: async (app) => {
-        await app.listen(0, '127.0.0.1');
-        await t.pass(500);
-        await app.get(ClientStan).emitAsync(subject, 1);
-        await startService(app);
-      },
-    });
-    await eventually(() => expect(seen.data).toEqual([1]));
-  });
-
   it('explains the fix if a guard written for HTTP rejects its events', async () => {
     const subject = fresh('tickets');
     @Module({ providers: [{ provide: APP_GUARD, useValue: { canActivate: () => false } }] })
