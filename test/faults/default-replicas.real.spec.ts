@@ -28,7 +28,9 @@ it('in a cluster, new streams get three replicas by default, and an existing str
 it('in a cluster of two, a publish to a new stream times out with the option replicas in its message', async () => {
   const mesh = await Mesh.create(2, { isFull: true });
   const nodes = await Promise.all(
-    ['a', 'b'].map((name, index) => startRealServer({ kind: 'jetstream', args: ['-c', mesh.configOf(index), '--name', name] })),
+    ['a', 'b'].map((name, index) =>
+      startRealServer({ kind: 'jetstream', args: ['-c', mesh.configOf(index), '--name', name] }),
+    ),
   );
   const { streams } = await connectOperator(nodes);
   await eventually(() => streams.add({ name: 'probe', num_replicas: 2 }), { timeoutMs: 60_000 });

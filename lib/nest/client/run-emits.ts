@@ -4,7 +4,7 @@ import { afterMicrotasks } from '../../core/util/clock.js';
 
 /** The `emit()` calls of one run of a handler that are not stored yet, and whose error the app does not handle. */
 export class RunEmits {
-  /** With the error of each that has failed. Created on demand, since most runs emit nothing. */
+  /** With the error of each that has failed. Created on demand, since a run usually emits nothing. */
   private open: Map<object, Error | undefined> | undefined = undefined;
   private pendingCount = 0;
   private isClosed = false;

@@ -87,7 +87,8 @@ export const nestPatches = {
     ifMissing: "the start does not check a handler's pipes, such as a whitelist that removes everything",
   },
   lateGlobals: {
-    target: 'ApplicationConfig.useGlobalPipes, useGlobalGuards, useGlobalInterceptors, useGlobalFilters and registerPreRequestHook',
+    target:
+      'ApplicationConfig.useGlobalPipes, useGlobalGuards, useGlobalInterceptors, useGlobalFilters and registerPreRequestHook',
     scope: 'app',
     appliedAt: 'registration',
     why: 'a hybrid app silently ignores them for handlers that are already registered',

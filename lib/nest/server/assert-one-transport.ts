@@ -59,7 +59,9 @@ interface NatsServer extends TransportServer {
 
 function isSameBroker(one: ResolvedConnectionOptions, other: ResolvedConnectionOptions): boolean {
   // `forRoot()` sets a cluster id for JetStream too, which ignores it.
-  const [cluster, otherCluster] = [one, other].map(({ driver, clusterId }) => (driver === undefined ? clusterId : null));
+  const [cluster, otherCluster] = [one, other].map(({ driver, clusterId }) =>
+    driver === undefined ? clusterId : null,
+  );
   return cluster === otherCluster && haveCommonAddress(one.servers, other.servers);
 }
 
@@ -74,6 +76,8 @@ function toAddress(server: string): string {
 }
 
 function toGroupKey({ service, subscription }: ResolvedServerOptions, { options }: RegisteredHandler): string {
-  const names = (['queueGroup', 'durableName'] as const).map((key) => options[key] ?? subscription[key] ?? service ?? false);
+  const names = (['queueGroup', 'durableName'] as const).map(
+    (key) => options[key] ?? subscription[key] ?? service ?? false,
+  );
   return JSON.stringify(names);
 }

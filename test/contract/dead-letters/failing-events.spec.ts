@@ -98,13 +98,16 @@ contract(
       // Up to nats-server 2.12, `created` may be the time of a restart.
       const created = new Date(Date.now() + 60_000).toISOString();
       // That date is the start of a consumer with the policy 'new', as that of a cron job or of an earlier release.
-      const toRestarted = (consumer) => ({ ...consumer, created, config: { ...consumer.config, deliver_policy: 'new' } });
+      const toRestarted = (consumer) => ({
+        ...consumer,
+        created,
+        config: { ...consumer.config, deliver_policy: 'new' },
+      });
       const { listConsumers } = JetStreamApi.prototype;
       const spy = vi.spyOn(JetStreamApi.prototype, 'listConsumers');
       onTestFinished(() => spy.mockRestore());
       spy.mockImplementation(async function* (this: JetStreamApi, ...args) {
-        for await (const page of listConsumers.apply(this, args))
-          yield { ...page, items: page.items.map(toRestarted) };
+        for await (const page of listConsumers.apply(this, args)) yield { ...page, items: page.items.map(toRestarted) };
       });
       expect(await add('1')).toMatchObject({ exitCode: 0, err: expect.stringContaining('seems to have started') });
       spy.mockRestore();

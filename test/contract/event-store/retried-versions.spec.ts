@@ -34,7 +34,9 @@ contract(
       const second = await tickets.start(options);
       await eventually(() => second.openGapCount() > 0);
       expect(second.openGapCount()).toBe(1);
-      expect(JSON.stringify(await new StanHealthIndicator({ server: second }).check())).toMatch(/missing-version in \w+\.\w+/);
+      expect(JSON.stringify(await new StanHealthIndicator({ server: second }).check())).toMatch(
+        /missing-version in \w+\.\w+/,
+      );
       expect(await listMissing()).toEqual([expect.stringMatching(/^version 0 of ticket lost .* behind it$/)]);
 
       await admin.retries.deadLetter({ service });

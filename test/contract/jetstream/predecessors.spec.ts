@@ -56,7 +56,10 @@ contract("a new durable beside the service's default durable", (t) => {
     const { stream, subject, manager, publish } = await createOperatorStream(t, {});
     const seen = [];
     const start = (...handlers) =>
-      t.app({ controllers: handlers.map((options) => listenerFor(subject, options, (id) => void seen.push(id))), server });
+      t.app({
+        controllers: handlers.map((options) => listenerFor(subject, options, (id) => void seen.push(id))),
+        server,
+      });
     const first = await start({});
     await publish(1);
     await eventually(async () => (await manager.consumers.list(stream).next())[0].ack_floor.stream_seq === 1);

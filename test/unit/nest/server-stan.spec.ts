@@ -164,7 +164,9 @@ describe('processing hooks', () => {
     await settled();
     await start!();
     expect([runs, message!.acks]).toEqual([0, 0]);
-    expect(lines.filter((line) => line.includes('no tenant'))).toEqual([expect.stringContaining('left for redelivery')]);
+    expect(lines.filter((line) => line.includes('no tenant'))).toEqual([
+      expect.stringContaining('left for redelivery'),
+    ]);
   });
 
   it('that start a handler without awaiting it do not see its failure', async ({ skip }) => {

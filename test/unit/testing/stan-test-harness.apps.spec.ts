@@ -208,39 +208,45 @@ describe.each([undefined, 'jetstream'] as const)('addApp() with broker %s', (bro
   });
 });
 
-it.each(['stan', 'jetstream'] as const)("on %s, an added app with startAt: 'new' skips earlier events", async (broker) => {
-  const seen: unknown[] = [];
-  @Controller()
-  class Mails {
-    @StanEventPattern('user.created', { startAt: 'new' })
-    welcome(@Payload() name: string): void {
-      seen.push(name);
+it.each(['stan', 'jetstream'] as const)(
+  "on %s, an added app with startAt: 'new' skips earlier events",
+  async (broker) => {
+    const seen: unknown[] = [];
+    @Controller()
+    class Mails {
+      @StanEventPattern('user.created', { startAt: 'new' })
+      welcome(@Payload() name: string): void {
+        seen.push(name);
+      }
     }
-  }
-  const harness = await start({ broker, module: createService('users', {}) });
-  await harness.emit('user.created', 'ann');
-  await harness.addApp({ module: createService('mail', { controllers: [Mails] }) });
-  await harness.emit('user.created', 'bob');
-  await harness.settle();
-  expect(seen).toEqual(['bob']);
-});
+    const harness = await start({ broker, module: createService('users', {}) });
+    await harness.emit('user.created', 'ann');
+    await harness.addApp({ module: createService('mail', { controllers: [Mails] }) });
+    await harness.emit('user.created', 'bob');
+    await harness.settle();
+    expect(seen).toEqual(['bob']);
+  },
+);
 
-it.each(['stan', 'jetstream'] as const)("on %s, the first app with startAt: 'new' gets the events of its start", async (broker) => {
-  const seen: unknown[] = [];
-  @Controller()
-  class Mails {
-    constructor(@Inject(ClientStan) private readonly events: ClientStan) {}
+it.each(['stan', 'jetstream'] as const)(
+  "on %s, the first app with startAt: 'new' gets the events of its start",
+  async (broker) => {
+    const seen: unknown[] = [];
+    @Controller()
+    class Mails {
+      constructor(@Inject(ClientStan) private readonly events: ClientStan) {}
 
-    async onApplicationBootstrap(): Promise<void> {
-      await this.events.emitAsync('user.created', 'admin');
+      async onApplicationBootstrap(): Promise<void> {
+        await this.events.emitAsync('user.created', 'admin');
+      }
+
+      @StanEventPattern('user.created', { startAt: 'new' })
+      welcome(@Payload() name: string): void {
+        seen.push(name);
+      }
     }
-
-    @StanEventPattern('user.created', { startAt: 'new' })
-    welcome(@Payload() name: string): void {
-      seen.push(name);
-    }
-  }
-  const harness = await start({ broker, module: createService('mail', { controllers: [Mails] }) });
-  await harness.settle();
-  expect(seen).toEqual(['admin']);
-});
+    const harness = await start({ broker, module: createService('mail', { controllers: [Mails] }) });
+    await harness.settle();
+    expect(seen).toEqual(['admin']);
+  },
+);

@@ -125,7 +125,9 @@ describe('an error inside a thrown value', () => {
 
   it('is reduced in a circular value too', () => {
     const thrown = { error };
-    expect(errorText(Object.assign(thrown, { self: thrown }))).toBe(JSON.stringify({ error: shown, self: '{ error, self }' }));
+    expect(errorText(Object.assign(thrown, { self: thrown }))).toBe(
+      JSON.stringify({ error: shown, self: '{ error, self }' }),
+    );
   });
 });
 

@@ -16,7 +16,9 @@ async function start(handle: (client: ClientStan) => unknown, options = {}) {
   const client = new ClientStan({ clusterId: 'shop', clientId: 'billing', drainTimeoutMs: 1 }, () => publishing);
   cleanUpAfterTest(() => client.close());
   await client.connect();
-  const { server, driver } = await startFakeApp({ controllers: [listenerFor('placed', options, () => handle(client))] });
+  const { server, driver } = await startFakeApp({
+    controllers: [listenerFor('placed', options, () => handle(client))],
+  });
   const outcomes: unknown[] = [];
   server.on('handled', () => outcomes.push('handled'));
   server.on('handlerError', ({ error }) => outcomes.push(error.code ?? error.message));
@@ -59,7 +61,10 @@ describe.each<[string, (client: ClientStan) => unknown]>([
 
 describe('a run', () => {
   it('fails only once all its emits have settled', async () => {
-    const { attempts, outcomes, deliver, expectOutcomes } = await start((client) => [emitInvalid(client), emit(client)]);
+    const { attempts, outcomes, deliver, expectOutcomes } = await start((client) => [
+      emitInvalid(client),
+      emit(client),
+    ]);
     await deliver();
     expect(outcomes).toEqual([]);
     attempts[0].ack();

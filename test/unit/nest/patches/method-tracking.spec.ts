@@ -13,7 +13,12 @@ describe.each(['an interceptor', 'a pre-request hook'])('%s', (kind) => {
     ['returns a cached value fails the event', () => of('cached'), 'STAN_HANDLER_SKIPPED', 0],
     ['returns of(undefined) fails the event', () => of(undefined), 'STAN_HANDLER_SKIPPED', 0],
     ['returns EMPTY skips the event', () => EMPTY, 'handled', 0],
-    ['gives a value before it runs the method handles the event', (next) => next().pipe(startWith('cached')), 'handled', 1],
+    [
+      'gives a value before it runs the method handles the event',
+      (next) => next().pipe(startWith('cached')),
+      'handled',
+      1,
+    ],
   ])('that %s', async ([, wrap, outcome, expectedRuns], { skip }) => {
     skip(isHook && !('registerPreRequestHook' in NestMicroservice.prototype), 'this Nest has no pre-request hooks');
     let runs = 0;

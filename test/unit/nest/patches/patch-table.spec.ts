@@ -60,16 +60,22 @@ describe('the patches of Nest', () => {
     ['has no handlers', [], [{}], true, false],
     ['only publishes', [Orders], [{ publishOnly: true }], true, false],
     ['follows one that only publishes', [Orders], [{ publishOnly: true }, {}], true, true],
-  ])('reject a late global only for subscribed handlers, if the server %s', async (_, controllers, servers, inheritAppConfig, throws) => {
-    const app = await NestFactory.create(moduleOf({ controllers }), { logger: false, abortOnError: false });
-    cleanUpAfterTest(() => app.close());
-    for (const options of servers) {
-      const strategy = new ServerStan({ clusterId: 'shop', clientId: 'orders-0', ...options }, () => new FakeDriver());
-      app.connectMicroservice({ strategy }, { inheritAppConfig });
-    }
-    const [outcome] = await Promise.allSettled([Promise.try(() => void app.useGlobalPipes(new ValidationPipe()))]);
-    expect(outcome.status).toBe(throws ? 'rejected' : 'fulfilled');
-  });
+  ])(
+    'reject a late global only for subscribed handlers, if the server %s',
+    async (_, controllers, servers, inheritAppConfig, throws) => {
+      const app = await NestFactory.create(moduleOf({ controllers }), { logger: false, abortOnError: false });
+      cleanUpAfterTest(() => app.close());
+      for (const options of servers) {
+        const strategy = new ServerStan(
+          { clusterId: 'shop', clientId: 'orders-0', ...options },
+          () => new FakeDriver(),
+        );
+        app.connectMicroservice({ strategy }, { inheritAppConfig });
+      }
+      const [outcome] = await Promise.allSettled([Promise.try(() => void app.useGlobalPipes(new ValidationPipe()))]);
+      expect(outcome.status).toBe(throws ? 'rejected' : 'fulfilled');
+    },
+  );
 
   it('let setTransportId() choose the handlers again after registration', async () => {
     const app = await NestFactory.create(moduleOf({ controllers: [Orders] }), { logger: false });

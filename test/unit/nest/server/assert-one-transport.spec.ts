@@ -36,13 +36,17 @@ async function start(server: ServerStan, others: readonly object[], decorator = 
 }
 
 describe("a plain @EventPattern beside Nest's NATS transport", () => {
-  const nats = (servers?: unknown) => [{ transport: Transport.NATS, options: servers === undefined ? {} : { servers } }];
+  const nats = (servers?: unknown) => [
+    { transport: Transport.NATS, options: servers === undefined ? {} : { servers } },
+  ];
   const onJetStream = { driver: jetstream() };
 
   it.each([undefined, 'nats://LOCALHOST', ['127.0.0.1:4223', '127.0.0.1:4222']])(
     'fails the start on JetStream if its servers are %j',
     async (servers) => {
-      expect(await start(createServer(onJetStream), nats(servers))).toMatch(/of Orders.placed .*use @StanEventPattern$/);
+      expect(await start(createServer(onJetStream), nats(servers))).toMatch(
+        /of Orders.placed .*use @StanEventPattern$/,
+      );
     },
   );
 
