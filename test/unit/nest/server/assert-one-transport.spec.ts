@@ -31,7 +31,7 @@ async function start(server: ServerStan, others: readonly object[], decorator = 
   cleanUpAfterTest(() => server.close());
   return microservice.listen().then(
     () => 'started',
-    ({ message }) => message,
+    (error: unknown) => (error as Error).message,
   );
 }
 
