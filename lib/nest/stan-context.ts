@@ -9,6 +9,7 @@ import type { HandlerDelivery } from '../core/delivery/run.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { mergeHeaders } from '../core/payload/codec.js';
+import { findDueTime } from '../core/payload/headers.js';
 import { nsPerMs } from '../core/util/clock.js';
 import { retainShape } from '../core/util/kept-shapes.js';
 import { takesTransactionKey } from './metadata/handler-metadata.js';
@@ -78,6 +79,15 @@ export class StanContext extends BaseRpcContext<ContextArgs> {
   /** When the server stored the event. */
   getTimestamp(): Date {
     return new Date(this.args[0].message.timestampNs / nsPerMs);
+  }
+
+  /**
+   * When the event was due, if it comes from a schedule of the outbox or from `@StanCron`, or was delayed. It is the same in
+   * every delivery and in a replay.
+   */
+  getDueAt(): Date | undefined {
+    const dueAtMs = findDueTime(this.args[0].message.headerText);
+    return dueAtMs === undefined ? undefined : new Date(dueAtMs);
   }
 
   /** Whether the server has delivered the event before, to this handler or to another member of its queue group. */

@@ -2,6 +2,9 @@ import type { OnApplicationBootstrap, OnModuleDestroy } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import type { Subscription } from 'rxjs';
 
+import { getPublishingSchedule } from '../core/cron/cron-event.js';
+import { OutboxScheduler } from '../core/cron/outbox-scheduler.js';
+import type { NewSchedule } from '../core/cron/outbox-scheduler.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publish.js';
@@ -11,7 +14,7 @@ import { isEventStore } from '../core/options/server-and-client.js';
 import { DatabaseClock } from '../core/outbox/database-clock.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
-import type { StanEmitOptions } from '../core/payload/headers.js';
+import type { StanOutboxOptions } from '../core/payload/headers.js';
 import type { StanRecord } from '../core/publishing/outgoing-event.js';
 import { assertCancelable } from '../core/publishing/publish-timing.js';
 import type { EncodedEvent } from '../core/publishing/publisher.js';
@@ -21,6 +24,7 @@ import type { StanEventStore } from '../core/store/event-store.js';
 import { resolveTransaction, trackOutboxCall } from '../core/store/outbox-calls.js';
 import { findOutboxIds } from '../core/store/outbox-ids.js';
 import type { OutboxIds } from '../core/store/outbox-ids.js';
+import type { OutboxSchedules } from '../core/store/outbox-schedules.js';
 import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
@@ -61,6 +65,11 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /** The first `add()` may prepare the outbox. In its async context, nestjs-cls would join the app's transaction. */
   private readonly startContext = new AsyncResource(StanOutbox.name);
   private readonly databaseClock = new DatabaseClock();
+  private readonly scheduler = new OutboxScheduler({
+    now: () => this.now(),
+    onNextDueTime: (dueAtMs) => this.clock.stopAt?.(dueAtMs),
+    warn: (text) => this.logger.warn(text),
+  });
   private opened: OpenOutbox | undefined;
   private preparing: Promise<void> | undefined;
   private isPrepared = false;
@@ -77,16 +86,17 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /**
    * Stores an event in the transaction `tx`, to be published after the commit. Takes the options of `emitAsync()`. Events with
    * the same `key` are published in the order of their commits, then of the calls. `delayMs` and `at` work on both brokers.
+   * With `cron` and `id`, it saves a schedule that publishes the event at each due time.
    * @returns the event's id: the given one, or a UUID. In a handler with `inbox` or `version`, a rerun gets the same UUID.
    * @throws NoTransactionError (STAN_NO_TRANSACTION), or the error with which a publish rejects invalid input
    * @throws InvalidOptionError (STAN_INVALID_OPTION) in an application context without `outboxRelay`, or for a transaction of
-   * a database that no relay reads
+   * a database that no relay reads; with `option` set to `cron` or `timeZone` if that is invalid or ambiguous
    */
   async add<Subject extends SubjectOf<TEvents>>(
     tx: Tx,
     subject: Subject,
     data: PayloadOf<TEvents, Subject> | StanRecord<PayloadOf<TEvents, Subject>>,
-    options?: StanEmitOptions,
+    options?: StanOutboxOptions,
   ): Promise<{ readonly id: string }> {
     this.assertEnabled();
     this.assertRelayIsChosen();
@@ -99,7 +109,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 
   /**
    * Like `add()` for many events, in the given order: with one statement on Postgres, and at most four operations on MongoDB. If
-   * one event is invalid, none is stored.
+   * one event is invalid, none is stored. Schedules take two more.
    * @returns the id of each event
    * @throws the errors of `add()`
    */
@@ -124,8 +134,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   }
 
   /**
-   * Cancels, in the transaction `tx`, the event that was added with this `id` and `delayMs` or `at`. Resolves with false if no
-   * such event is waiting: it has been published or is about to be, or it never existed.
+   * Cancels, in the transaction `tx`, the schedule and the delayed event with this `id`. Resolves with false if there is
+   * neither: the event has been published or is about to be, or it never existed. An occurrence that is due is still published.
    * @throws NoTransactionError (STAN_NO_TRANSACTION), InvalidSubjectError, InvalidOptionError
    */
   async cancel(tx: Tx, subject: SubjectOf<TEvents>, id: string): Promise<boolean> {
@@ -137,8 +147,39 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       const { store } = this.open();
       await this.prepareWrite(tx, name);
       assertSameTransaction(name);
-      return store.cancel(tx, name, id, queue);
+      const wasDelayed = await store.cancel(tx, name, id, queue);
+      assertSameTransaction(name);
+      const [schedule] = (await store.schedules?.lock(tx, [{ subject: name, id }])) ?? [];
+      if (schedule === undefined) return wasDelayed;
+      const occurrences = await this.scheduler.getDueOccurrences([schedule], this.now());
+      assertSameTransaction(name);
+      await store.schedules?.delete(tx, schedule, queue);
+      await this.writeEvents(tx, occurrences, queue, () => assertSameTransaction(name));
+      return true;
     });
+  }
+
+  /**
+   * Reads the schedule that `add()` has saved with `cron` and this `id`. Resolves with `undefined` if there is none.
+   * @param tx - reads in this transaction, which sees its own changes; by default the committed schedule is read
+   * @throws InvalidSubjectError, InvalidOptionError, StoreTimeoutError
+   */
+  async getSchedule(subject: SubjectOf<TEvents>, id: string, tx?: Tx): Promise<StanSchedule | undefined> {
+    this.assertEnabled();
+    const name = { subject: assertPattern(subject), id };
+    assertCancelable(name.subject, id, false, 'StanOutbox.getSchedule()');
+    assertIndexable(name.subject, 'id', id);
+    const schedules = this.getSchedules('StanOutbox.getSchedule()');
+    const readCommitted = async (): ReturnType<OutboxSchedules['get']> => {
+      await this.prepare();
+      return withStoreTimeout(({ signal }) => schedules.get(name, { signal }));
+    };
+    const found = await (tx === undefined
+      ? this.startContext.runInAsyncScope(readCommitted)
+      : this.inCallOrder(tx, () => this.prepareWrite(tx, name.subject).then(() => schedules.get(name, { tx }))));
+    if (found === undefined) return undefined;
+    const { expression = '', timeZone = '' } = getPublishingSchedule(found) ?? {};
+    return { ...name, cron: expression, timeZone, nextDueAt: new Date(found.dueAtMs) };
   }
 
   /** Counts the committed events of all instances of the service. Rejects if the database does, or takes over 60 s. */
@@ -184,7 +225,9 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 
   /** For the test harness: waits until the relay is idle, and returns whether it has published since the last call. @internal */
   async flush(): Promise<boolean> {
+    const now = this.now();
     await this.opened?.relay.flush();
+    await this.stopAtNextSchedule(now);
     const { hasPublished } = this;
     this.hasPublished = false;
     return hasPublished;
@@ -193,6 +236,22 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /** Makes delayed events fall due by the clock of a test. @internal */
   followClock(clock: Clock): void {
     this.clock = clock;
+  }
+
+  /** Makes the test's clock stop for schedules that an earlier app or another process has saved. */
+  private async stopAtNextSchedule(afterMs: number): Promise<void> {
+    const schedules = this.opened?.store.schedules;
+    if (schedules === undefined || this.clock.stopAt === undefined || this.stopping !== undefined) return;
+    // The relay reports a database that fails.
+    const dueAtMs = await withStoreTimeout(({ signal }) => schedules.findNextDueTime(afterMs, signal)).catch(() => undefined);
+    if (dueAtMs !== undefined) this.clock.stopAt(dueAtMs);
+  }
+
+  private getSchedules(method: string): OutboxSchedules {
+    const { store, eventStore } = this.open();
+    if (store.schedules !== undefined) return store.schedules;
+    const conflict = `has no schedules in its outbox, which ${method} needs; implement OutboxStore.schedules, or use a built-in store`;
+    throw new InvalidOptionError('store', 'a store whose outbox has schedules', eventStore, { owner, conflict });
   }
 
   private hasRelay(): boolean {
@@ -235,8 +294,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     method: string,
     pattern: unknown,
     data: unknown,
-    options: StanEmitOptions | undefined,
-  ): Promise<EncodedEvent> {
+    options: StanOutboxOptions | undefined,
+  ): Promise<AddedEvent> {
     assertObjectIfSet(options, method);
     const { publisher, getMaxDataBytes } = this.setup.client.outboxAccess;
     const event = await publisher.encodeForOutbox(pattern, data, options);
@@ -245,7 +304,9 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     assertIndexable(subject, 'key', key ?? '');
     const limitBytes = getMaxDataBytes(subject, headerText.length) ?? Infinity;
     if (payload.length > limitBytes) throw new PayloadTooLargeError(subject, payload.length, Math.max(0, limitBytes));
-    return event;
+    if (event.cron === undefined) return event;
+    this.getSchedules('the option "cron"');
+    return { ...event, schedule: await this.scheduler.prepare({ ...event, ttlMs: roundTtl(event.ttlMs) }, event.cron) };
   }
 
   private store(tx: Tx, encoding: Promise<EncodedEvents>): Promise<EncodedEvents> {
@@ -256,23 +317,39 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       const [first, ...rest] = await encoding;
       const encoded = [this.withDefaultId(first, ids), ...rest.map((event) => this.withDefaultId(event, ids))] as const;
       const [{ subject }] = encoded;
-      const { store, relay } = this.open();
       await this.prepareWrite(tx, subject);
-      const events = encoded.map((event) => this.toNewEvent(event));
-      const write = async (statement: () => Promise<unknown> | undefined): Promise<void> => {
-        assertSameTransaction(subject);
-        const transaction = await statement();
-        if (transaction !== undefined) relay.watch(transaction);
-      };
-      if (events.length > 1 && store.addMany !== undefined) await write(() => store.addMany?.(tx, events, queue));
-      else for (const event of events) await write(() => store.add(tx, event, queue));
-      for (const { addedAtMs } of events) this.clock.stopAt?.(addedAtMs);
+      const assertOpen = (): void => assertSameTransaction(subject);
+      const schedules = encoded.flatMap(({ schedule }) => schedule ?? []);
+      if (schedules.length > 0) await this.saveSchedules(tx, schedules, queue, assertOpen);
+      const events = encoded.filter(({ schedule }) => schedule === undefined).map((event) => this.toNewEvent(event));
+      await this.writeEvents(tx, events, queue, assertOpen);
       return encoded;
     });
   }
 
+  private async saveSchedules(tx: Tx, added: readonly NewSchedule[], queue: OutboxCallQueue, assertOpen: () => void): Promise<void> {
+    const store = this.getSchedules('the option "cron"');
+    assertOpen();
+    const { schedules, occurrences } = await this.scheduler.planSave(store, tx, added);
+    assertOpen();
+    await store.save(tx, schedules, queue);
+    await this.writeEvents(tx, occurrences, queue, assertOpen);
+  }
+
+  private async writeEvents(tx: Tx, events: readonly NewOutboxEvent[], queue: OutboxCallQueue, assertOpen: () => void): Promise<void> {
+    const { store, relay } = this.open();
+    const write = async (statement: () => Promise<unknown> | undefined): Promise<void> => {
+      assertOpen();
+      const transaction = await statement();
+      if (transaction !== undefined) relay.watch(transaction);
+    };
+    if (events.length > 1 && store.addMany !== undefined) await write(() => store.addMany?.(tx, events, queue));
+    else for (const event of events) await write(() => store.add(tx, event, queue));
+    for (const { addedAtMs } of events) this.clock.stopAt?.(addedAtMs);
+  }
+
   /** A derived id depends on the payload, which is encoded after the headers, so it replaces the random one there. */
-  private withDefaultId(event: EncodedEvent, ids: OutboxIds | undefined): EncodedEvent {
+  private withDefaultId(event: AddedEvent, ids: OutboxIds | undefined): AddedEvent {
     if (ids === undefined || event.hasOwnId) return event;
     const id = ids.next(this.setup.service, event);
     return { ...event, id, headerText: event.headerText.replace(event.id, id) };
@@ -290,7 +367,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       key: dueAtMs === undefined ? key : undefined,
       headerText,
       payload,
-      ttlMs: ttlMs === undefined ? undefined : Math.round(ttlMs),
+      ttlMs: roundTtl(ttlMs),
       addedAtMs: Math.max(dueAtMs ?? 0, now),
       dueAtMs,
     };
@@ -382,6 +459,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
         publisher.publishEncoded(event, { settle: done });
       },
       connect: () => client.connect(),
+      fireSchedules: (round, limit) => this.scheduler.fire(round, limit),
       now: () => this.now(),
       synchronizeClock: (signal) => (this.databaseClock.isSynchronized ? undefined : this.synchronizeClock({ signal })),
       onTrouble: () => void monitor.refresh(),
@@ -415,11 +493,29 @@ export type StanOutboxEvent<TEvents extends Record<string, any> = any> = {
   [Subject in SubjectOf<TEvents>]: {
     readonly subject: Subject;
     readonly data: PayloadOf<TEvents, Subject> | StanRecord<PayloadOf<TEvents, Subject>>;
-    readonly options?: StanEmitOptions | undefined;
+    readonly options?: StanOutboxOptions | undefined;
   };
 }[SubjectOf<TEvents>];
 
-type EncodedEvents = readonly [EncodedEvent, ...EncodedEvent[]];
+/**
+ * A schedule in the outbox, as {@link StanOutbox.getSchedule} returns it.
+ * @publicApi
+ */
+export interface StanSchedule {
+  readonly subject: string;
+  readonly id: string;
+  readonly cron: string;
+  readonly timeZone: string;
+  /** In the past until the relay has taken that occurrence. */
+  readonly nextDueAt: Date;
+}
+
+interface AddedEvent extends EncodedEvent {
+  /** Set if it has the option `cron`. */
+  readonly schedule?: NewSchedule;
+}
+
+type EncodedEvents = readonly [AddedEvent, ...AddedEvent[]];
 
 interface StanOutboxSetup {
   readonly isEnabled: boolean;
@@ -450,6 +546,10 @@ const maxBytesInMemory = 8_000_000;
 
 /** Together with the service and the subject, each has to fit into an index entry of Postgres (2704 bytes). */
 const maxIndexedBytes = { id: 512, key: 2_048 };
+
+function roundTtl(ttlMs: number | undefined): number | undefined {
+  return ttlMs === undefined ? undefined : Math.round(ttlMs);
+}
 
 function assertIndexable(subject: string, name: 'id' | 'key', value: string): void {
   const bytes = Buffer.byteLength(value);

@@ -1,9 +1,11 @@
+import { isDate } from 'node:util/types';
+
 import { createHandlerController } from '../core/delivery/run.js';
 import type { HandlerDelivery } from '../core/delivery/run.js';
 import { delivered } from '../core/delivery/sources.js';
 import { readOptionGroup } from '../core/options/read-options.js';
 import { Expect, ExpectAtLeast, ExpectObject, isObject } from '../core/options/rules.js';
-import { toHeaders } from '../core/payload/headers.js';
+import { headersPrefix, plainDueTimeField, toHeaders } from '../core/payload/headers.js';
 import type { StanHeaders } from '../core/payload/headers.js';
 import { nsPerMs } from '../core/util/clock.js';
 import { StanContext } from '../nest/stan-context.js';
@@ -27,7 +29,7 @@ export function createStanContext(options: StanContextOptions = {}): StanContext
       redelivered: redeliveryCount > 0,
       redeliveryCount,
       data: Buffer.alloc(0),
-      headerText: '',
+      headerText: given.dueAt === undefined ? '' : `${headersPrefix}${plainDueTimeField}=${given.dueAt.getTime()}`,
       native: undefined,
     },
     headers: toHeaders(subject, given),
@@ -72,6 +74,9 @@ export class StanContextOptions {
   /** The result of `getKey()`. */
   @Expect('a string', isString)
   readonly key?: string | undefined;
+  /** The result of `getDueAt()`. */
+  @Expect('a valid Date from 1970 on', (value) => isDate(value) && value.getTime() >= 0)
+  readonly dueAt?: Date | undefined;
   /** Further headers, as for `emitAsync()`. */
   @ExpectObject()
   readonly headers?: StanHeaders | undefined;

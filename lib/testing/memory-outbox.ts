@@ -9,10 +9,12 @@ import type {
   OutboxStore,
   StoredOutboxEvent,
 } from '../core/store/outbox-store.js';
+import { MemorySchedules } from './memory-schedules.js';
 
 /** The outbox of one service in a `MemoryEventStore`. Outside of the store's own transactions, changes apply at once. */
 export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
   readonly commitListeners = new Set<() => void>();
+  readonly schedules: MemorySchedules<Tx>;
   /** Committed events by ref, in order. */
   private readonly rows = new Map<string, Row>();
   /** Delayed events by subject and id, as the running transaction sees them. */
@@ -24,7 +26,9 @@ export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
     /** Calls back when the transaction ends, or at once if it is not the store's own. */
     private readonly onEnd: (tx: Tx, commit: () => void, rollBack: () => void) => void,
     private readonly assertNotFailed: (tx: Tx, subject: string) => void,
-  ) {}
+  ) {
+    this.schedules = new MemorySchedules(onEnd, assertNotFailed);
+  }
 
   async prepare(): Promise<void> {
     // There are no tables to create.
@@ -63,6 +67,10 @@ export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
       stats[state] += 1;
       if (state !== 'later') stats.oldestMs = Math.max(stats.oldestMs, now - addedAtMs);
     }
+    for (const dueAtMs of this.schedules.listDueTimes(now)) {
+      stats.waiting += 1;
+      stats.oldestMs = Math.max(stats.oldestMs, now - dueAtMs);
+    }
     return stats;
   }
 
@@ -98,6 +106,14 @@ export class MemoryOutbox<Tx> implements OutboxStore<Tx>, OutboxRound {
       this.rows.set(row.ref, row);
     }
     return swept.length;
+  }
+
+  fireSchedules(...args: Parameters<NonNullable<OutboxRound['fireSchedules']>>): Promise<number> {
+    const add = (event: NewOutboxEvent): void => {
+      const ref = String((this.count += 1));
+      this.rows.set(ref, { ...event, ref, refusals: 0, isLocked: false });
+    };
+    return this.schedules.fire(add, ...args);
   }
 
   async acquireLease(owner: string, durationMs: number): Promise<boolean> {

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 
 import type { StanEventStore } from '../core/store/event-store.js';
+import type { OutboxFiring, OutboxSchedule, OutboxScheduleInfo, OutboxSchedules } from '../core/store/outbox-schedules.js';
 import type {
   NewOutboxEvent,
   OutboxEvent,
@@ -16,15 +17,24 @@ import type { EventStoreCase } from './inbox-contract.js';
 /**
  * What the outbox of every event store must do, as cases for any test runner:
  * `for (const { title, run } of outboxContract(makeStore)) it(title, run)`.
- * Each case uses its own service name, so all of them can share one database.
+ * Each case uses its own service name, so all of them can share one database. Those whose titles begin with "schedules" pass
+ * for an outbox that has none.
  * @param make - returns the prepared store under test; called once per case
  * @publicApi
  */
 export function outboxContract(make: () => StanEventStore | Promise<StanEventStore>): EventStoreCase[] {
-  return Object.entries(cases).map(([title, check]) => ({
-    title,
-    run: async () => check(await openFixture(await make())),
+  const ofSchedules = Object.entries(scheduleCases).map(([title, check]) => ({
+    title: `schedules: ${title}`,
+    run: async () => {
+      const fixture = await openFixture(await make());
+      const { schedules } = fixture.outbox;
+      if (schedules !== undefined) await check(toScheduleFixture(fixture, schedules));
+      else await fixture.outbox.round(async (round) => ok(!('fireSchedules' in round) || round.fireSchedules === undefined, 'the outbox has fireSchedules(), but no schedules'));
+    },
   }));
+  return Object.entries(cases)
+    .map(([title, check]) => ({ title, run: async () => check(await openFixture(await make())) }))
+    .concat(ofSchedules);
 }
 
 const now = 1_764_115_200_000;
@@ -249,6 +259,135 @@ const cases: Readonly<Record<string, (fixture: Fixture) => Promise<void>>> = {
     equal(await other.outbox.round((round) => round.acquireLease('b', 1)), true);
   },
 };
+
+const scheduleCases: Readonly<Record<string, (fixture: ScheduleFixture) => Promise<void>>> = {
+  'returns a schedule as it was saved, and replaces the one with the same subject and id': async ({ save, get }) => {
+    for (const id of ['[1.0]', '{"$ne": null}', 'NULL', 'it\'s "a\\b" ?', 'ü\u{1F3AB}']) {
+      const first = createSchedule({ id, payload: Buffer.from([0, 255, 39, 92]), ttlMs: 9e12 });
+      await save(first, { id, subject: 'other' });
+      deepEqual(await get(id), first);
+      await save({ id, dueAtMs: now + 1 });
+      deepEqual(await get(id), createSchedule({ id, dueAtMs: now + 1 }));
+      equal((await get(id, 'other'))?.dueAtMs, now);
+    }
+    equal(await get('unknown'), undefined);
+  },
+  'saves and deletes with the commit': async ({ store, schedules, save, get, outside }) => {
+    const [old, added] = [createSchedule({ id: 'old' }), createSchedule({ id: 'added' })];
+    await save(old);
+    const change = (end: () => void) =>
+      store.transaction(async (tx) => {
+        deepEqual(await schedules.lock(tx, [old, added]), [old]);
+        await schedules.delete(tx, old);
+        await schedules.save(tx, [added]);
+        deepEqual([await schedules.get(old, { tx }), await schedules.get(added, { tx })], [undefined, added]);
+        deepEqual(await outside(async () => [await get('old'), await get('added')]), [old, undefined]);
+        end();
+      });
+    await rejects(
+      change(() => {
+        throw new RangeError('rolls back');
+      }),
+      RangeError,
+    );
+    await change(() => undefined);
+    deepEqual([await get('old'), await get('added')], [undefined, added]);
+  },
+  'adds an event for each due schedule, the earliest first, and moves its due time': async (fixture) => {
+    const { schedules, save, get, fire, read, ids } = fixture;
+    const content = { payload: Buffer.from([0, 255]), ttlMs: 5_000 };
+    await save(...[3, 1, 4, 2].map((offset) => ({ id: String(offset), dueAtMs: now + offset, ...content })));
+    deepEqual([await fire(now), await schedules.findNextDueTime(now + 1)], [0, now + 2]);
+    equal(await fire(now + 3, 1), 1);
+    const [event] = await read();
+    const expected = { subject: 'orders', key: undefined, headerText: `${idPrefix}1@${now + 1}`, refusals: 0 };
+    deepEqual(event, { ...expected, ...content, ref: event?.ref });
+    deepEqual(await get('1'), createSchedule({ id: '1', dueAtMs: now + 1 + dayMs, ...content }));
+    deepEqual([await fire(now + 3), await fire(now + 3)], [2, 0]);
+    deepEqual(await ids(), [`1@${now + 1}`, `2@${now + 2}`, `3@${now + 3}`]);
+  },
+  'defers a schedule without an occurrence, and leaves those without a firing': async ({ save, get, fire, ids }) => {
+    await save({ id: 'deferred', dueAtMs: now - 1 }, { id: 'left' });
+    equal(await fire(now, 100, () => [{ occurrence: undefined, nextMs: now + 1 }]), 1);
+    deepEqual([await ids(), (await get('deferred'))?.dueAtMs], [[], now - 1]);
+    deepEqual([await fire(now), await fire(now + 1)], [1, 1]);
+    deepEqual((await ids()).sort(), [`deferred@${now - 1}`, `left@${now}`]);
+  },
+  'fires each schedule once if relays run at the same time': async ({ save, fire, ids }) => {
+    const names = ['a', 'b', 'c', 'd'];
+    await save(...names.map((id) => ({ id })));
+    await Promise.all([fire(now), fire(now), fire(now, 2)]);
+    await fire(now);
+    deepEqual(
+      (await ids()).sort(),
+      names.map((id) => `${id}@${now}`),
+    );
+  },
+  'fires past a schedule that an open transaction is changing': async ({ store, schedules, outside, save, fire, ids }) => {
+    const changed = createSchedule({ id: 'changed', dueAtMs: now - 1 });
+    await save(changed, { id: 'due' });
+    await store.transaction(async (tx) => {
+      await schedules.lock(tx, [changed]);
+      await schedules.save(tx, [{ ...changed, dueAtMs: now + 1 }]);
+      // A store may limit the time of one call.
+      for (let attempt = 0; attempt < 20 && (await outside(ids)).length === 0; attempt += 1)
+        await outside(() => fire(now));
+    });
+    await fire(now);
+    deepEqual(await ids(), [`due@${now}`]);
+  },
+  'keeps schedules apart from delayed events and other services': async ({ store, outbox, add, save, get, sweep, fire }) => {
+    await save({ id: 'same' });
+    await add({ id: 'same', dueAtMs: now });
+    equal(await store.transaction((tx) => outbox.cancel(tx, 'orders', 'same')), true);
+    equal(await sweep(now), 0);
+    const other = await openFixture(store);
+    equal(await other.outbox.round(async (round) => round.fireSchedules?.(now, 100, async (due) => planDaily(due))), 0);
+    deepEqual([await get('same'), await fire(now)], [createSchedule({ id: 'same' }), 1]);
+  },
+  'counts a schedule only while it is due': async ({ outbox, save }) => {
+    await save({ id: 'a' }, { id: 'b', dueAtMs: now + dayMs });
+    deepEqual(await outbox.stats(now - 1), { waiting: 0, refused: 0, later: 0, oldestMs: 0 });
+    deepEqual(await outbox.stats(now + 5), { waiting: 1, refused: 0, later: 0, oldestMs: 5 });
+  },
+};
+
+interface ScheduleFixture extends Fixture {
+  readonly schedules: OutboxSchedules;
+  /** Saves the schedules in one transaction. */
+  readonly save: (...schedules: readonly Partial<OutboxSchedule>[]) => Promise<void>;
+  readonly get: (id: string, subject?: string) => Promise<OutboxSchedule | undefined>;
+  readonly fire: (atMs: number, limit?: number, plan?: typeof planDaily) => Promise<number | undefined>;
+}
+
+function toScheduleFixture(fixture: Fixture, schedules: OutboxSchedules): ScheduleFixture {
+  const { store, outbox } = fixture;
+  return {
+    ...fixture,
+    schedules,
+    save: (...given) => store.transaction((tx) => schedules.save(tx, given.map(createSchedule))),
+    get: (id, subject = 'orders') => schedules.get({ subject, id }, { signal: new AbortController().signal }),
+    fire: (atMs, limit = 100, plan = planDaily) =>
+      outbox.round(async (round) => {
+        await round.inspect('a', []);
+        return round.fireSchedules?.(atMs, limit, async (due) => plan(due));
+      }),
+  };
+}
+
+const dayMs = 86_400_000;
+
+function planDaily(due: readonly OutboxScheduleInfo[]): OutboxFiring[] {
+  return due.map(({ id, dueAtMs }) => ({
+    occurrence: { id: `${id}@${dueAtMs}`, headerText: `${idPrefix}${id}@${dueAtMs}`, addedAtMs: dueAtMs },
+    nextMs: dueAtMs + dayMs,
+  }));
+}
+
+function createSchedule({ id = '1', ...given }: Partial<OutboxSchedule>): OutboxSchedule {
+  const schedule = { id, subject: 'orders', headerText: idPrefix + id, payload: Buffer.from('{}') };
+  return { ...schedule, ttlMs: undefined, dueAtMs: now, ...given };
+}
 
 interface Fixture {
   readonly store: StanEventStore;

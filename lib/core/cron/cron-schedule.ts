@@ -3,6 +3,7 @@ import type { Cron } from 'croner';
 import { errorText } from '../errors/describe.js';
 import { InvalidOptionError } from '../errors/options.js';
 import type { CronDeclaration } from '../options/cron.js';
+import { listGaps } from './time-zone-gaps.js';
 
 /** The due times of a cron expression in a time zone. All times are milliseconds since 1970. */
 export class CronSchedule {
@@ -10,6 +11,8 @@ export class CronSchedule {
     readonly expression: string,
     readonly timeZone: string,
     private readonly cron: Cron,
+    /** The same expression in local time without a zone, unless it fires whenever the clock shows a matching time. */
+    private readonly fixedTimes: Cron | undefined,
   ) {}
 
   /**
@@ -39,7 +42,9 @@ export class CronSchedule {
     try {
       // By croner's default rule, "0,30 2 * * *" would fire twice in a repeated hour, and not at all in a skipped one.
       const cron = new Cron(fields, { timezone: timeZone, mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' });
-      schedule = new CronSchedule(fields, timeZone, cron);
+      const isFixedTime = /^[\d ,-]+$/.test(fields.split(' ').slice(0, -3).join(' '));
+      const fixedTimes = isFixedTime ? new Cron(fields, { utcOffset: 0, mode: '5-or-6-parts' }) : undefined;
+      schedule = new CronSchedule(fields, timeZone, cron, fixedTimes);
       firstMs = schedule.next(Date.now());
     } catch (cause) {
       throw invalid('expression', `${expected} (${errorText(cause, 200)})`, { cause });
@@ -77,7 +82,12 @@ export class CronSchedule {
 
   /** The first due time after `afterMs`; Infinity if there is none. */
   next(afterMs: number): number {
-    return this.cron.nextRun(new Date(afterMs))?.getTime() ?? Infinity;
+    const nextMs = this.cron.nextRun(new Date(afterMs))?.getTime() ?? Infinity;
+    if (this.fixedTimes === undefined || nextMs === Infinity) return nextMs;
+    // croner fires a skipped time when its gap ends, but not if that is on the next day, as in Greenland.
+    for (const { atMs, localFromMs, localUntilMs } of listGaps(this.timeZone, afterMs, nextMs))
+      if ((this.fixedTimes.nextRun(new Date(localFromMs - 1))?.getTime() ?? Infinity) < localUntilMs) return atMs;
+    return nextMs;
   }
 
   /** The last due time after `afterMs` and up to `untilMs`. It bisects, since a year has 31 million seconds. */

@@ -2,7 +2,7 @@ import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
 import { decodeJson } from '../payload/codec.js';
-import { decodeHeaders, dueTimeField, encodeHeaders, isHeaderName, readDueTime } from '../payload/headers.js';
+import { decodeHeaders, dueTimeField, encodeHeaders, findDueTime, isHeaderName, plainDueTimeField, readDueTime } from '../payload/headers.js';
 import { nsPerMs } from '../util/clock.js';
 
 /**
@@ -37,6 +37,8 @@ export interface DeadLetter {
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /** When a delayed event with an id was due; a replay restores it. Unit: milliseconds since 1970. */
   readonly dueAtMs?: number | undefined;
+  /** Like `dueAtMs`, for a `@StanCron` run or a delayed event without its own id. */
+  readonly plainDueAtMs?: number | undefined;
   /** The original bytes; text stays readable. */
   readonly payload: { readonly encoding: 'utf8' | 'base64'; readonly data: string };
 }
@@ -63,6 +65,7 @@ export interface DeadLetterInfo extends Pick<
 export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: DeadLetterInfo): DeadLetter {
   const { handler, service, clientId, deliveries, error, subscription } = info;
   const dueAtMs = readDueTime(message.headerText);
+  const plainDueAtMs = dueAtMs === undefined ? findDueTime(message.headerText) : undefined;
   return {
     version: 1,
     subject: message.subject,
@@ -78,6 +81,7 @@ export function createDeadLetter(message: Omit<DriverMessage, 'ack'>, info: Dead
     ...toSubscriptionField(subscription),
     ...toHeadersField(message.headerText),
     ...(dueAtMs !== undefined && { dueAtMs }),
+    ...(plainDueAtMs !== undefined && { plainDueAtMs }),
     payload: encodePayload(message.data),
   };
 }
@@ -219,9 +223,10 @@ export function replayedSubject(subject: string): string | undefined {
  * Encodes the original headers for a replay, skipping invalid ones that another program may have written.
  * @throws InvalidHeadersError (STAN_INVALID_HEADERS) if they are too long
  */
-export function originalHeaderText({ subject, headers = {}, dueAtMs }: DeadLetter): string {
+export function originalHeaderText({ subject, headers = {}, dueAtMs, plainDueAtMs }: DeadLetter): string {
   const fields = new Map(Object.entries(headers).filter(([name]) => isHeaderName(name)));
   if (Number.isSafeInteger(dueAtMs)) fields.set(dueTimeField, String(dueAtMs));
+  if (Number.isSafeInteger(plainDueAtMs)) fields.set(plainDueTimeField, String(plainDueAtMs));
   return encodeHeaders(subject, fields);
 }
 
@@ -261,6 +266,7 @@ export function unwrapFailedReplay(failed: DeadLetter): DeadLetter {
     subscription,
     headers,
     dueAtMs,
+    plainDueAtMs: original.plainDueAtMs,
     payload,
     deliveries: original.deliveries + failed.deliveries,
   };

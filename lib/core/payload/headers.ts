@@ -54,6 +54,24 @@ export interface StanEmitOptions {
   readonly ttlMs?: number | undefined;
 }
 
+/**
+ * The options of an event in the outbox.
+ * @publicApi
+ */
+export interface StanOutboxOptions extends StanEmitOptions {
+  /**
+   * Saves a schedule, which publishes the event at each due time of this cron expression. Needs `id`, and replaces the
+   * schedule with that id on the same subject. Not with `at` or `delayMs`.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION)
+   */
+  readonly cron?: string | undefined;
+  /**
+   * The IANA time zone of `cron`, such as `Europe/Berlin`.
+   * @defaultValue 'UTC'
+   */
+  readonly timeZone?: string | undefined;
+}
+
 /** The prefix of encoded headers. A field without it was written by another client. */
 export const headersPrefix = 'stan-headers/1?';
 
@@ -76,6 +94,19 @@ export const cronField = '_cron';
 
 /** Marks a manual run, with the time up to which its schedule had been published; empty if it had not begun. */
 export const cronPositionField = '_after';
+
+/** The due time of an event that is identified without it, such as a delayed event that has no id of its own. */
+export const plainDueTimeField = '_at';
+
+/** When a delayed event, an occurrence of a schedule or a `@StanCron` run was due. Unit: milliseconds since 1970. */
+export function findDueTime(headerText: string): number | undefined {
+  if (!headerText.startsWith(headersPrefix)) return undefined;
+  const fields = new URLSearchParams(headerText.slice(headersPrefix.length));
+  const isCronRun = fields.has(cronField) || fields.has(cronPositionField);
+  const text = fields.get(dueTimeField) ?? fields.get(plainDueTimeField) ?? '';
+  const dueAtMs = /^\d{1,15}$/.test(text) ? Number(text) : Date.parse((isCronRun ? fields.get('id') : null) ?? '');
+  return Number.isNaN(dueAtMs) ? undefined : dueAtMs;
+}
 
 const newerPrefix = /^stan-headers\/\d+(?=\?)/;
 

@@ -6,7 +6,7 @@ import { maxInt64DurationMs } from '../options/bounds.js';
 import { parseSetting } from '../options/parse-settings.js';
 import { jetStreamChoice } from '../options/subject-patterns.js';
 import { assertSubject } from '../options/subscription.js';
-import type { StanEmitOptions } from '../payload/headers.js';
+import type { StanEmitOptions, StanOutboxOptions } from '../payload/headers.js';
 
 /** The server counts nanoseconds since 1970 in 64 bits. */
 const minDueTimeMs = Date.UTC(1678, 0);
@@ -43,10 +43,21 @@ export function parseTiming(options: StanEmitOptions, isStan: boolean): PublishS
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  */
 export function parseOutboxTiming(
-  { delayMs, at, ttlMs }: StanEmitOptions,
+  options: StanOutboxOptions,
   isStan: boolean,
 ): { readonly atMs: number | undefined; readonly ttlMs: number | undefined } {
+  const { id, delayMs, at, ttlMs, cron, timeZone } = options;
   const owner = 'StanOutbox.add()';
+  const conflicting = (name: keyof StanOutboxOptions, expected: string, conflict: string): InvalidOptionError =>
+    new InvalidOptionError(name, expected, options[name], { owner, conflict });
+  if (cron === undefined && timeZone !== undefined)
+    throw conflicting('timeZone', 'to be left out without cron', 'needs "cron"; add an expression, or remove it');
+  if (cron !== undefined && id === undefined)
+    throw conflicting('id', 'a name for the schedule', 'must be set with "cron", so that the schedule can be changed');
+  if (cron !== undefined && (at !== undefined || delayMs !== undefined)) {
+    const conflict = 'cannot be combined with "cron", since both set the due time; remove one of them';
+    throw conflicting(at === undefined ? 'delayMs' : 'at', 'to be left out beside cron', conflict);
+  }
   return { ttlMs: parseTtl(ttlMs, isStan, owner), atMs: resolveDueTime(delayMs, at, owner) };
 }
 
@@ -54,9 +65,9 @@ export function parseOutboxTiming(
  * Validates the arguments of `cancel()`. A wildcard is rejected because it would cancel events of other subjects.
  * @throws InvalidOptionError (STAN_INVALID_OPTION), InvalidSubjectError (STAN_INVALID_SUBJECT)
  */
-export function assertCancelable(subject: string, id: unknown, isStan: boolean): void {
+export function assertCancelable(subject: string, id: unknown, isStan: boolean, owner = 'cancel()'): void {
   assertSubject(subject);
-  const details = { owner: 'cancel()' };
+  const details = { owner };
   if (isStan) {
     const conflict = `must be JetStream, since NATS Streaming has no delayed events; use StanOutbox, or ${jetStreamChoice}`;
     throw new InvalidOptionError('driver', 'JetStream', undefined, { ...details, conflict });

@@ -1,3 +1,5 @@
+import type { OutboxFiring, OutboxScheduleInfo, OutboxSchedules } from './outbox-schedules.js';
+
 /**
  * The outbox of one service in an event store, as returned by `StanEventStore.openOutbox()`. Apps use `StanOutbox`; implement
  * this interface for a custom store, and test it with `outboxContract()` from `nestjs-stan/testing`.
@@ -6,6 +8,9 @@
 export interface OutboxStore<Tx = unknown> {
   /** Logged when the relay starts, for a set-up that can hold it up. */
   readonly warning?: string | undefined;
+
+  /** Without it, `StanOutbox.add()` rejects the option `cron`. */
+  readonly schedules?: OutboxSchedules<Tx> | undefined;
 
   /** Creates or checks the tables. Called after the store's own `prepare()`. Idempotent. */
   prepare(): Promise<void>;
@@ -83,6 +88,16 @@ export interface OutboxRound {
    * are then read in the order of their due times.
    */
   sweep(now: number, limit: number): Promise<number>;
+  /**
+   * Passes up to `limit` due schedules to `plan`, the earliest first, and skips those that a transaction is changing. `plan`
+   * returns firings for the first of them. Each is applied atomically, and only if the schedule has not changed meanwhile.
+   * @returns the number of applied firings
+   */
+  fireSchedules?(
+    now: number,
+    limit: number,
+    plan: (due: readonly OutboxScheduleInfo[]) => Promise<readonly OutboxFiring[]>,
+  ): Promise<number>;
   /** Takes or renews the lease, by the database's clock. False if another owner holds it. */
   acquireLease(owner: string, durationMs: number): Promise<boolean>;
   /** Does nothing if another owner holds the lease. */
@@ -179,7 +194,7 @@ export interface OutboxQuery {
  * @publicApi
  */
 export interface OutboxStats {
-  /** Events that are due and not yet acked by the broker. */
+  /** Events that are due and not yet acked by the broker. A schedule counts only while it is due. */
   readonly waiting: number;
   /** Events that the broker has refused permanently. They are retried, and block later events of their keys. */
   readonly refused: number;

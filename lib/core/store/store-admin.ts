@@ -1,5 +1,6 @@
 import type { EventRecords, RecordedEvent } from './event-records.js';
 import type { OutboxAdmin } from './outbox-admin.js';
+import type { ScheduleAdmin } from './outbox-schedules.js';
 import type { ServiceRecords, ServiceSelector } from './service-records.js';
 
 /**
@@ -10,6 +11,8 @@ export interface StoreAdmin {
   /** How error messages call the store. */
   readonly name?: string;
   readonly outbox: OutboxAdmin;
+  /** Used only if the outbox exists. */
+  readonly schedules?: ScheduleAdmin;
   readEventRecords(event: RecordedEvent): Promise<EventRecords>;
   getServiceRecords(selector: ServiceSelector): ServiceRecords;
   countParked(): Promise<number>;

@@ -4,7 +4,7 @@ import type { OutboxStats } from '../../core/store/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { hasCode } from './driver.js';
 import type { MongoCollection } from './driver.js';
-import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
+import { getOutboxCollections, readOutboxStats, scheduleServices } from './outbox-collections.js';
 import type { OutboxDocument } from './outbox-collections.js';
 
 export class MongoOutboxAdmin implements OutboxAdmin {
@@ -99,5 +99,6 @@ const namespaceNotFound = 26;
 const deleteBatchSize = 500;
 
 function toMatch({ service, subject, id }: OutboxFilter): object {
-  return Object.fromEntries(Object.entries({ service, subject, id }).filter(([, value]) => value !== undefined));
+  const given = Object.entries({ subject, id }).filter(([, value]) => value !== undefined);
+  return { service: { $not: scheduleServices, ...(service !== undefined && { $eq: service }) }, ...Object.fromEntries(given) };
 }

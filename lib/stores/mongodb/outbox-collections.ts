@@ -1,3 +1,4 @@
+import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import type { OutboxStats } from '../../core/store/outbox-store.js';
 import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';
@@ -8,6 +9,9 @@ export function getOutboxCollections(database: unknown, prefix: string, timeoutM
 }
 
 export type OutboxCollections = Readonly<Record<'events' | 'keys' | 'leases', MongoCollection>>;
+
+/** Matches the field `service` of a schedule. */
+export const scheduleServices = new RegExp(`^${scheduleServicePrefix}`);
 
 /** A document of the collection `outbox`. */
 export interface OutboxDocument {
@@ -32,15 +36,19 @@ export interface OutboxDocument {
   readonly error: string | null;
 }
 
-/** The stats of each service that has events which match the filter. */
+/**
+ * The stats of each service that has events which match the filter.
+ * @param asService - counts all of them for this service
+ */
 export async function readOutboxStats(
   events: MongoCollection,
   filter: object,
   now: number,
+  asService?: string,
 ): Promise<Map<string, OutboxStats>> {
   const isLater = { $and: ['$isDelayed', { $gt: ['$dueAtMs', now] }] };
   const group = {
-    _id: '$service',
+    _id: asService === undefined ? '$service' : { $literal: asService },
     total: { $sum: 1 },
     refused: { $sum: { $cond: [{ $gt: ['$refusals', 0] }, 1, 0] } },
     later: { $sum: { $cond: [isLater, 1, 0] } },

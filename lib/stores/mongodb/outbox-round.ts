@@ -1,6 +1,7 @@
 import { getHeartbeatLease } from '../../core/outbox/heartbeat.js';
 import { selectEvents } from '../../core/outbox/select-events.js';
 import type { OutboxCandidate } from '../../core/outbox/select-events.js';
+import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import type {
   OutboxQuery,
   OutboxRefusal,
@@ -12,6 +13,7 @@ import { toBuffer } from './documents.js';
 import { duplicateKey, hasCode, ignoreCode } from './driver.js';
 import type { MongoSession } from './driver.js';
 import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
+import { toOccurrenceDocument, toSchedule } from './outbox-schedules.js';
 import type { Transactions } from './transactions.js';
 
 /**
@@ -76,8 +78,41 @@ export class MongoOutboxRound<Session> implements OutboxRound {
       return ids.length;
     } catch (error) {
       if (!hasCode(error, maxTimeExpired)) throw error;
-      return this.sweepUnlocked(ids, isDue, performance.now() + maxSweepMs);
+      // A timeout can mean a lock or a slow server, which a transaction tells apart.
+      return this.writeUnlocked(ids, async (batch, session) => {
+        await events.updateMany({ _id: { $in: batch }, ...isDue }, makeReady, { session });
+        return batch.length;
+      });
     }
+  }
+
+  /** It needs a transaction, since the event and the new due time are in two documents. */
+  async fireSchedules(...[now, limit, plan]: Parameters<NonNullable<OutboxRound['fireSchedules']>>): Promise<number> {
+    const { events } = this.collections;
+    const isDue = { dueAtMs: { $lte: now } };
+    const due = await events
+      .find({ service: scheduleServicePrefix + this.service, ...isDue }, { projection: { bytes: 1 }, batchSize: limit })
+      .sort({ dueAtMs: 1 })
+      .limit(limit)
+      .toArray();
+    if (due.length === 0) return 0;
+    let bytes = 0;
+    const ids = due.filter((one, index) => (bytes += Number(one['bytes'])) <= maxFiredBytes || index === 0).map(({ _id }) => _id);
+    return this.writeUnlocked(ids, async (batch, session) => {
+      const found = await events.find({ _id: { $in: batch }, ...isDue }, { session, batchSize: limit + 1 }).toArray();
+      const schedules = (found as unknown as OutboxDocument[]).sort((one, other) => one.addedAtMs - other.addedAtMs);
+      const firings = await plan(schedules.map(toSchedule));
+      const fired = schedules.flatMap((schedule, index) => (firings[index] === undefined ? [] : { schedule, ...firings[index] }));
+      const updates = fired.map(({ schedule: { _id }, occurrence, nextMs }) => ({
+        updateOne: { filter: { _id }, update: { $set: { dueAtMs: nextMs, ...(occurrence && { addedAtMs: nextMs }) } } },
+      }));
+      const added = fired.flatMap(({ schedule, occurrence }) =>
+        occurrence === undefined ? [] : toOccurrenceDocument(schedule, occurrence),
+      );
+      if (updates.length > 0) await events.bulkWrite(updates, { session });
+      if (added.length > 0) await events.insertMany(added, { session });
+      return fired.length;
+    });
   }
 
   acquireLease(owner: string, durationMs: number): Promise<boolean> {
@@ -130,21 +165,22 @@ export class MongoOutboxRound<Session> implements OutboxRound {
   }
 
   /**
-   * A timeout can mean a lock or a slow server. A transaction tells them apart, because it fails at once on a locked
-   * document. A batch that fails is halved until the locked document is alone.
+   * Runs `write` in a transaction, which fails at once on a locked document. A batch that fails is halved until the locked
+   * document is alone. Returns the sum of the results.
    */
-  private async sweepUnlocked(ids: readonly unknown[], isDue: object, deadlineMs: number): Promise<number> {
+  private async writeUnlocked(
+    ids: readonly unknown[],
+    write: (ids: readonly unknown[], session: Session) => Promise<number>,
+    deadlineMs = performance.now() + maxSweepMs,
+  ): Promise<number> {
     const { transactions } = this;
-    const isSwept = await transactions.run((session) =>
-      transactions.tryFirst(session, false, async () => {
-        await this.collections.events.updateMany({ _id: { $in: ids }, ...isDue }, makeReady, { session });
-        return true;
-      }),
+    const written = await transactions.run((session) =>
+      transactions.tryFirst<number | undefined>(session, undefined, () => write(ids, session)),
     );
-    if (isSwept) return ids.length;
+    if (written !== undefined) return written;
     if (ids.length === 1 || performance.now() > deadlineMs) return 0;
     const halves = [ids.slice(0, ids.length >> 1), ids.slice(ids.length >> 1)];
-    const counts = await Promise.all(halves.map((half) => this.sweepUnlocked(half, isDue, deadlineMs)));
+    const counts = await Promise.all(halves.map((half) => this.writeUnlocked(half, write, deadlineMs)));
     return counts.reduce((sum, count) => sum + count);
   }
 }
@@ -165,6 +201,8 @@ const makeReady = { $set: { dueAtMs: null, isDelayed: false } };
 const minBatchSize = 500;
 const maxLockWaitMs = 100;
 const maxSweepMs = 1_000;
+/** The payloads of the schedules that one transaction fires. */
+const maxFiredBytes = 8_000_000;
 const maxTimeExpired = 50;
 
 function toStoredEvent({ _id, subject, key, headerText, payload, ttlMs, refusals }: OutboxDocument): StoredOutboxEvent {

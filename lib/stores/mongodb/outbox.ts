@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { NoTransactionError } from '../../core/errors/delivery.js';
 import { describeValue } from '../../core/errors/describe.js';
 import { createDroppedError } from '../../core/store/dropped-tables.js';
+import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
 import { scanTimeoutMs, storeTimeoutMs } from '../../core/store/store-timeout.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
@@ -12,19 +13,23 @@ import { foundDocument } from './documents.js';
 import { findMissingCollections, hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
 import type { MongoAddress, MongoDatabase, MongoSession } from './driver.js';
 import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
-import type { OutboxCollections } from './outbox-collections.js';
+import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
 import { MongoOutboxRound } from './outbox-round.js';
 import type { TransactionHandle } from './outbox-round.js';
+import { MongoSchedules } from './outbox-schedules.js';
 import type { Transactions } from './transactions.js';
 
 /** The outbox of one service in a `MongoEventStore`. */
 export class MongoOutbox<Session> implements OutboxStore<Session> {
+  readonly schedules: MongoSchedules<Session>;
   private readonly handles = new WeakMap<MongoSession, TransactionHandle>();
   private readonly hostWarnings = new WarningFilter(20);
   /** The hosts of the store's client, from `prepare()` on. */
   private hosts: string | undefined;
 
-  constructor(private readonly setup: MongoOutboxSetup<Session>) {}
+  constructor(private readonly setup: MongoOutboxSetup<Session>) {
+    this.schedules = new MongoSchedules(this, setup.service);
+  }
 
   /** The collections have no migration number, because earlier releases refuse to start if they find one. */
   async prepare(): Promise<void> {
@@ -66,8 +71,22 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return this.addMany(tx, [event]);
   }
 
-  async addMany(tx: Session, added: readonly NewOutboxEvent[]): Promise<TransactionHandle | undefined> {
-    const { service } = this.setup;
+  addMany(tx: Session, added: readonly NewOutboxEvent[]): Promise<TransactionHandle | undefined> {
+    return this.writeDocuments(tx, this.setup.service, added);
+  }
+
+  cancel(tx: Session, subject: string, id: string): Promise<boolean> {
+    return this.deleteDelayedDocument(tx, this.setup.service, subject, id);
+  }
+
+  async findDocuments(tx: Session, subject: string, filter: object): Promise<OutboxDocument[]> {
+    const transaction = this.identify(tx);
+    const { events } = await this.getCollections();
+    const session = assertInTransaction(tx, transaction, subject);
+    return (await events.find(filter, { session }).toArray()) as unknown as OutboxDocument[];
+  }
+
+  async writeDocuments(tx: Session, service: string, added: readonly NewOutboxEvent[]): Promise<TransactionHandle | undefined> {
     const transaction = this.identify(tx);
     // If the transaction ends meanwhile, the driver would write outside of it, or in the session's next one.
     const getSession = (): MongoSession => assertInTransaction(tx, transaction, added[0]?.subject ?? '');
@@ -94,11 +113,11 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return this.getHandle(session);
   }
 
-  async cancel(tx: Session, subject: string, id: string): Promise<boolean> {
+  async deleteDelayedDocument(tx: Session, service: string, subject: string, id: string): Promise<boolean> {
     const transaction = this.identify(tx);
     const { events } = await this.getCollections();
     const session = assertInTransaction(tx, transaction, subject);
-    const filter = { service: this.setup.service, subject, id, isDelayed: true };
+    const filter = { service, subject, id, isDelayed: true };
     return (await events.deleteOne(filter, { session })).deletedCount > 0;
   }
 
@@ -113,7 +132,8 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
 
   async stats(now: number): Promise<OutboxStats> {
     const { service } = this.setup;
-    const stats = await readOutboxStats((await this.getCollections(scanTimeoutMs)).events, { service }, now);
+    const filter = { $or: [{ service }, { service: scheduleServicePrefix + service, dueAtMs: { $lte: now } }] };
+    const stats = await readOutboxStats((await this.getCollections(scanTimeoutMs)).events, filter, now, service);
     return stats.get(service) ?? { waiting: 0, refused: 0, later: 0, oldestMs: 0 };
   }
 
@@ -137,7 +157,7 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return handle;
   }
 
-  private async getCollections(timeoutMs?: number): Promise<OutboxCollections> {
+  async getCollections(timeoutMs?: number): Promise<OutboxCollections> {
     return getOutboxCollections((await this.setup.mongo.connect()).database, this.setup.prefix, timeoutMs);
   }
 }

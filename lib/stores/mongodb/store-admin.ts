@@ -6,6 +6,8 @@ import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';
 import { readEventRecords } from './event-records.js';
 import { MongoOutboxAdmin } from './outbox-admin.js';
+import { getOutboxCollections } from './outbox-collections.js';
+import { MongoScheduleAdmin } from './schedule-admin.js';
 import { getServiceRecords } from './service-records.js';
 
 /**
@@ -33,6 +35,7 @@ export function createMongoAdmin<Session>(
       discard: async (...args) => (await getOutbox()).discard(...args),
       readPayload: async (...args) => (await getOutbox()).readPayload(...args),
     },
+    schedules: new MongoScheduleAdmin(async () => getOutboxCollections(await getDatabase(), prefix, timeoutMs).events),
     readEventRecords: async (event) => readEventRecords(await getDatabase(), prefix, event, timeoutMs),
     getServiceRecords: (selector) => ({
       count: async () => getServiceRecords(await getDatabase(), prefix, selector).count(),

@@ -5,6 +5,7 @@ import { arrayParameter } from './array-parameters.js';
 import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
 import { stateColumn, statsColumns, toStats } from './outbox-stats.js';
+import { isSchedule } from './outbox-tables.js';
 import { getCells, toBuffer } from './rows.js';
 
 /** Cells are read by name, so column names must have no underscore, which Kysely's `CamelCasePlugin` removes. */
@@ -107,9 +108,10 @@ export class PostgresOutboxAdmin implements OutboxAdmin {
 /** Identifies one of millions of events in a few bytes. It omits the position, which changes when an event becomes due. */
 const eventHash = `hashtextextended(concat_ws(' ', service, subject, id, added_at), 0)`;
 
-/** A condition on three parameters, from number `first` on. A null matches everything. */
+/** A condition on three parameters, from number `first` on. A null matches every event, but no schedule. */
 function matchFilter(first: number): string {
   return ['service', 'subject', 'id']
     .map((column, index) => `(CAST($${first + index} AS text) IS NULL OR ${column} = $${first + index})`)
+    .concat(`NOT ${isSchedule}`)
     .join(' AND ');
 }

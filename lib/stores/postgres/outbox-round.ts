@@ -9,6 +9,7 @@ import type {
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import type { Query } from './background-sql.js';
 import { OutboxRoundSql, rowRef, toPositions } from './outbox-round-sql.js';
+import { fireSchedules } from './outbox-schedules.js';
 import { getCells, toBuffer } from './rows.js';
 import type { SqlRow } from './rows.js';
 
@@ -79,6 +80,10 @@ export class PostgresOutboxRound implements OutboxRound {
       [this.service, now, limit],
     );
     return Number(getCells(row)[0]);
+  }
+
+  fireSchedules(...args: Parameters<NonNullable<OutboxRound['fireSchedules']>>): Promise<number> {
+    return fireSchedules(this.query, this.sql.events, this.service, ...args);
   }
 
   acquireLease(owner: string, durationMs: number): Promise<boolean> {

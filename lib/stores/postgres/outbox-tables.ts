@@ -1,3 +1,4 @@
+import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import { locked, quoted } from './migrations.js';
 
 /** A setting, local to the transaction, with one bit for each of the 64 buckets that its keys hash to. */
@@ -145,6 +146,8 @@ function createAddFunction(schema: string): string {
 
 /** A refused event has a `due_at` too: the time of its next attempt. */
 export const isDelayed = 'due_at IS NOT NULL AND error IS NULL';
+
+export const isSchedule = `starts_with(service, '${scheduleServicePrefix}')`;
 
 /**
  * Whether the transaction has an id, which equals `requiredId` unless that is null. `previousId` is the transaction

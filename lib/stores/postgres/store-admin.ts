@@ -5,6 +5,7 @@ import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxAdmin } from './outbox-admin.js';
 import { getCells, toGap, toText } from './rows.js';
+import { PostgresScheduleAdmin } from './schedule-admin.js';
 import { getServiceRecords } from './service-records.js';
 
 /** @param getStore - returns the store that makes the changes that need a transaction */
@@ -15,6 +16,7 @@ export function createPostgresAdmin<Tx>(
 ): StoreAdmin {
   return {
     outbox: new PostgresOutboxAdmin(query, schema),
+    schedules: new PostgresScheduleAdmin(query, schema),
     readEventRecords: (event) => readEventRecords(query, schema, event),
     getServiceRecords: (selector) => getServiceRecords(query, schema, selector),
     countParked: async () => {
