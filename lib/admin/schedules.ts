@@ -14,6 +14,7 @@ import type * as Api from './api/schedules.js';
 import type { DeadLetterIndexes } from './dead-letters/dead-letter-index.js';
 import { EventTracer } from './events/event-tracer.js';
 import type { TraceSetup } from './events/event-tracer.js';
+import { OutboxSchedules } from './outbox-schedules.js';
 import * as is from './shared/arguments.js';
 import { readConcurrency, readLast, readMessages } from './shared/channel-reader.js';
 import type { StoredMessage } from './shared/channel-reader.js';
@@ -33,8 +34,26 @@ export class Schedules implements Api.StanAdminSchedules {
   ) {}
 
   async list(query: Api.ScheduleQuery = {}): Promise<Api.SchedulePage> {
-    is.assertArguments('schedules.list', query, { ...is.paging, service: is.text, subject: is.subject });
+    is.assertArguments('schedules.list', query, { ...is.paging, service: is.text, subject: is.subject, id: is.text });
+    const { service, subject, id, limit = is.defaultLimit, cursor = '0' } = query;
     const failures = new Failures();
+    const read = (): Promise<JobPage> => this.listJobs(query, failures);
+    // The schedules in an outbox can be listed while the broker is down.
+    const attempt = this.context.stores.length === 0 ? read : () => failures.attempt('broker', 'the cron jobs', read);
+    const { items: jobs = [], count = 0 } = (id === undefined ? await attempt() : undefined) ?? {};
+    const [start, room] = [Number(cursor), limit - jobs.length];
+    const stored = await new OutboxSchedules(this.context).list(
+      { service, subject, id },
+      Math.max(0, start - count),
+      Math.min(room + 1, 2 ** 31 - 1),
+      failures,
+    );
+    const hasMore = count > start + limit || stored.length > room;
+    const items = [...jobs, ...stored.slice(0, room)];
+    return { items, ...(hasMore && { next: String(start + limit) }), unavailable: failures.list };
+  }
+
+  private async listJobs(query: Api.ScheduleQuery, failures: Failures): Promise<JobPage> {
     const deadline = new Deadline(this.context.limits.timeMs);
     const channels = await readChannels(
       await this.context.session.channels(failures.onStandby),
@@ -43,19 +62,20 @@ export class Schedules implements Api.StanAdminSchedules {
     // The tracer has to find out for itself that a dead-letter queue may be missing.
     const listed = failures.list.length === 0 && { channels };
     const selected = channels.filter(({ subject }) => subject === (query.subject ?? subject));
-    const page = is.slicePage(await this.findJobs(selected, query.service, failures), query);
-    const items = await inParallel(page.items, readConcurrency, async (job) => {
+    const jobs = await this.findJobs(selected, query.service, failures);
+    const items = await inParallel(is.slicePage(jobs, query).items, readConcurrency, async (job) => {
       const { channel, item } = job;
       const read = (): Promise<Api.ScheduleRun | undefined> => this.readLastRun(job, { ...listed, failures, deadline });
       return { ...item, lastRun: await failures.attempt('broker', channel.subject, read) };
     });
-    return { ...page, items, unavailable: failures.list };
+    return { items, count: jobs.length };
   }
 
   async run(request: Api.ScheduleRunRequest): Promise<Api.ScheduleRunResult> {
-    const rules = { subject: is.required(is.subject), service: is.text, force: is.flag };
+    const rules = { subject: is.required(is.subject), service: is.text, id: is.text, force: is.flag };
     is.assertRequest('schedules.run', request, rules);
-    const { subject, service } = request;
+    const { subject, service, id } = request;
+    if (id !== undefined) return new OutboxSchedules(this.context).run({ service, subject, id });
     const { session } = this.context;
     const source = await session.channels();
     const failures = new Failures();
@@ -65,7 +85,7 @@ export class Schedules implements Api.StanAdminSchedules {
       const where = service === undefined ? '' : ` in "${service}"`;
       throw new AdminError(
         'STAN_NOT_FOUND',
-        `"${subject}" has no schedule${where}; "nestjs-stan schedules list" shows them`,
+        `"${subject}" has no schedule${where}; "nestjs-stan schedules list" shows them, and one in an outbox needs its id`,
       );
     }
     const warnings: string[] = [];
@@ -210,6 +230,12 @@ export class Schedules implements Api.StanAdminSchedules {
   private async readLast({ subject, events }: ChannelInfo): Promise<StoredMessage | undefined> {
     return events === 0 ? undefined : readLast((await this.context.session.connect()).driver, subject);
   }
+}
+
+interface JobPage {
+  readonly items: readonly Api.ScheduleItem[];
+  /** The jobs on all pages. */
+  readonly count: number;
 }
 
 interface Job {

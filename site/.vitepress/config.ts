@@ -25,6 +25,7 @@ const sidebar = [
     '/guide/long-jobs': 'Long jobs',
     '/guide/delayed-events': 'Delayed events',
     '/guide/recurring-events': 'Recurring events (cron)',
+    '/guide/schedules': 'A schedule per customer',
     '/guide/rate-limits': 'Rate limits',
     '/guide/webhooks': 'Sending webhooks',
     '/guide/request-reply': 'Request-reply',

@@ -2,14 +2,15 @@ import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.
 import type { EventState } from './events.js';
 
 /**
- * The `@StanCron` jobs of all services, including stopped ones. On STAN it needs `monitoring`.
+ * The `@StanCron` jobs of all services, including stopped ones, and the schedules in the outboxes of `stores`. On STAN, the
+ * jobs need `monitoring`.
  * @publicApi
  */
 export interface StanAdminSchedules {
-  /** Sorted by service and subject. */
+  /** The jobs first, then the schedules of each store. Sorted by service, subject and id. */
   list(query?: ScheduleQuery): Promise<SchedulePage>;
   /**
-   * Runs a job now, without moving its schedule. Resolves once the event is stored. If a job with `noOverlap` waits for
+   * Runs a job, or with `id` a schedule in an outbox, now. Its due times do not change. Resolves once the event is stored. If a job with `noOverlap` waits for
    * the redelivery of a failed run, that run is redelivered instead.
    * @throws AdminError (STAN_NOT_FOUND) if the subject has no schedule; (STAN_REJECTED) if a job with `noOverlap` is running
    */
@@ -20,15 +21,17 @@ export interface StanAdminSchedules {
 export interface ScheduleQuery extends PageQuery {
   readonly service?: string | undefined;
   readonly subject?: string | undefined;
+  /** Only the schedules in an outbox with exactly this id. */
+  readonly id?: string | undefined;
 }
 
-/** A page of cron jobs. @publicApi */
+/** A page of jobs and schedules. @publicApi */
 export interface SchedulePage extends Page<ScheduleItem> {
   readonly unavailable: readonly UnavailableSource[];
 }
 
 /**
- * One job of one service. Times are in ISO 8601 and UTC.
+ * One job of a service, or one schedule in its outbox. Times are in ISO 8601 and UTC.
  * @publicApi
  */
 export interface ScheduleItem {
@@ -36,14 +39,19 @@ export interface ScheduleItem {
   /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   readonly subject: string;
+  /** Set only for a schedule in an outbox, as are `headers` and `bytes`. */
+  readonly id?: string | undefined;
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** The size of the payload. */
+  readonly bytes?: number | undefined;
   readonly expression: string;
   readonly timeZone: string;
   readonly noOverlap: boolean;
-  /** `off`: switched off by the option `schedules`. `stopped`: no running instance has this schedule. */
+  /** `off`: switched off by the option `schedules`. `stopped`: no running instance has this job, or a relay for it. */
   readonly state: 'active' | 'off' | 'stopped';
-  /** Only if it is `active`, and an instance has replied. */
+  /** For a job, only if it is `active` and an instance has replied. */
   readonly nextDueAt?: string | undefined;
-  /** Absent if the job has never run, or retention has removed the event. */
+  /** Absent if the job has never run, or retention has removed the event, and for a schedule in an outbox. */
   readonly lastRun?: ScheduleRun | undefined;
 }
 
@@ -66,9 +74,11 @@ export interface ScheduleRun {
   readonly retryAt?: string;
 }
 
-/** Names the cron job that `StanAdmin.schedules.run()` starts. @publicApi */
+/** Names the job or schedule that `StanAdmin.schedules.run()` starts. @publicApi */
 export interface ScheduleRunRequest {
   readonly subject: string;
+  /** The id of a schedule in an outbox. */
+  readonly id?: string | undefined;
   /** Rejects the request unless the job belongs to this service. */
   readonly service?: string | undefined;
   /**
@@ -81,7 +91,7 @@ export interface ScheduleRunRequest {
 
 /** The result of `StanAdmin.schedules.run()`. @publicApi */
 export interface ScheduleRunResult extends ActionResult {
-  /** The payload's `dueAt` and the event's id: the time of the request, unless an earlier run is redelivered. */
+  /** The result of the handler's `getDueAt()`: the time of the request, unless an earlier run is redelivered. */
   readonly dueAt: string;
   /** Set if the previous run is redelivered instead of a new one being published. */
   readonly isRedelivery?: true;

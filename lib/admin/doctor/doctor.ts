@@ -93,6 +93,7 @@ export class Doctor {
       typedFlags,
       databaseFlags,
       outboxes,
+      overdueSchedules: states.flatMap((state) => state.overdueSchedules),
       unavailable: failures.list.filter(({ source }) => source === 'stream').map(({ name }) => name),
       deadLetters: new Map(queues.map(({ queue, open }) => [queue, open])),
       parked: isConnected ? await this.omitRetried(parked, reuseMs) : parked,

@@ -39,6 +39,7 @@ import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 import {
   checkFailingParked,
   checkMissingVersions,
+  checkOverdueSchedules,
   checkRefusedOutbox,
   checkStalledOutbox,
   checkUnknownRelay,
@@ -114,6 +115,13 @@ export const doctorRules: Readonly<Record<string, Rule>> = {
     title: 'Outbox stalled',
     description: 'An event has waited in an outbox for too long.',
     check: checkStalledOutbox,
+  },
+
+  'outbox-schedules-overdue': {
+    severity: 'error',
+    title: 'Schedules overdue',
+    description: 'A schedule in an outbox has been due for over a minute, and no relay has fired it.',
+    check: checkOverdueSchedules,
   },
 
   'outbox-unserved': {

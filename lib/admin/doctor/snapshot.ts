@@ -6,6 +6,7 @@ import type { GroupAddress } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
+import type { OverdueSchedules } from '../../core/store/outbox-schedules.js';
 import type { OutboxStats } from '../../core/store/outbox-store.js';
 import type { ParkedEntity } from '../../core/store/store-admin.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
@@ -53,6 +54,7 @@ export interface Snapshot {
   readonly delayed?: readonly DelayedEventsProblem[] | undefined;
   readonly delayedStream?: DelayedStream | undefined;
   readonly outboxes?: readonly OutboxSnapshot[] | undefined;
+  readonly overdueSchedules?: readonly OverdueSchedules[] | undefined;
   /** The entities whose events have been parked for long, oldest first. */
   readonly parked?: readonly (ParkedEntity & { readonly ageMs: number })[] | undefined;
 }

@@ -27,6 +27,21 @@ export function checkStalledOutbox(snapshot: Snapshot): Observation[] {
     }));
 }
 
+export function checkOverdueSchedules({ overdueSchedules = [], databaseFlags = ['--database URL'] }: Snapshot): Observation[] {
+  const advice =
+    'check that an instance of release 3 or later is running and can reach the broker; if the service was renamed, move them ' +
+    'as docs/reference/outbox.md#renaming-a-service describes';
+  return overdueSchedules.map(({ service, count, dueAtMs }) => {
+    const command = ['nestjs-stan schedules list', ...databaseFlags, formatShellOption('service', service)].join(' ');
+    return {
+      service,
+      finding: `the outbox has ${formatCount(count, 'overdue schedule')}; the oldest was due ${formatAge(Date.now() - dueAtMs)} ago`,
+      remedy: `${advice}; to list them: ${command}`,
+      advice,
+    };
+  });
+}
+
 export function checkUnservedOutbox(snapshot: Snapshot): Observation[] {
   return describeUnserved(snapshot, 'stopped', 'no relay of this service is running');
 }

@@ -5,6 +5,7 @@ import type { LastEvent } from '../../core/driver/driver.js';
 import { AdminError } from '../../core/errors/admin.js';
 import { getSchedulesSubject } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
+import { maxOutboxAgeMs } from '../../core/outbox/outbox-monitor.js';
 import type { ChannelInfo, ChannelLimitInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import type { CronInfo } from '../../core/reports/handler-timing.js';
 import { nsPerMs } from '../../core/util/clock.js';
@@ -150,6 +151,7 @@ async function readDelayedStream(api: JetStreamApi): Promise<Omit<DelayedState, 
 export interface StoreState {
   /** `undefined` if the store has no outbox. */
   readonly outboxes: readonly OutboxSnapshot[] | undefined;
+  readonly overdueSchedules: NonNullable<Snapshot['overdueSchedules']>;
   readonly parked: NonNullable<Snapshot['parked']>;
   readonly parkedCount: number | undefined;
 }
@@ -176,6 +178,8 @@ export async function readStore(store: Store, failures: Failures): Promise<Store
     }
     return found;
   });
+  const overdueSchedules =
+    (outboxes && (await store.read(async ({ schedules }) => schedules?.findOverdue(now - maxOutboxAgeMs)))) ?? [];
   // A database may have only an outbox, or a role that may read nothing else.
   const [parkedCount, entities = []] =
     (await failures.attempt('parked', store.name, () =>
@@ -187,5 +191,5 @@ export async function readStore(store: Store, failures: Failures): Promise<Store
         }),
     )) ?? [];
   const parked = entities.map((entity) => ({ ...entity, ageMs: now - entity.sinceMs }));
-  return { outboxes, parkedCount, parked: parked.filter(({ ageMs }) => ageMs >= longParkedMs) };
+  return { outboxes, overdueSchedules, parkedCount, parked: parked.filter(({ ageMs }) => ageMs >= longParkedMs) };
 }

@@ -7,8 +7,10 @@ import { APP_FILTER } from '@nestjs/core';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { IsString } from 'class-validator';
+import { DataSource } from 'typeorm';
 import { expect, it, vi } from 'vitest';
-import { ClientStan, NonRetriableException, StanContext, StanEventPattern } from 'nestjs-stan';
+import { ClientStan, NonRetriableException, StanContext, StanEventPattern, StanModule } from 'nestjs-stan';
+import { MemoryEventStore } from 'nestjs-stan/testing';
 import { listenerFor } from '../../support/contract.js';
 import { runCommand } from '../../support/run-command.js';
 import { eventually, latch, quietFor } from '../../support/wait.js';
@@ -313,6 +315,29 @@ describePages('docs/guide', {
       const inBerlin = (ms) => new Date(ms).toLocaleTimeString('de', { timeZone: 'Europe/Berlin' });
       const dueAt = Date.parse(data.dueAt);
       expect([inBerlin(dueAt - 1_000), inBerlin(dueAt).slice(2)]).toEqual(['01:59:59', ':00:00']);
+    });
+  },
+
+  'schedules.md': ({ blocks }) => {
+    it('saves, runs and cancels a schedule, and rejects bad input with 400', async () => {
+      const log = mockConsoleLog();
+      const { Reports } = await importCode(blocks()[0]);
+      const store = new MemoryEventStore();
+      const harness = await startModule({
+        ...createService({ controllers: [Reports] }),
+        imports: [StanModule.forRoot({ service: 'reports', store, outbox: true })],
+        providers: [{ provide: DataSource, useValue: store }],
+      });
+      const reports = harness.get(Reports);
+      for (const input of [[], ['at nine'], ['0 9 * * *', 'Berlin']])
+        await expect(reports.save('acme', ...input)).rejects.toMatchObject({ status: 400 });
+      const { nextDueAt } = await reports.save('acme', '0 9 * * MON-FRI', 'Europe/Berlin');
+      await harness.advance('6d');
+      await reports.cancel('acme');
+      expect(log).toHaveBeenCalledWith(`report for acme up to ${nextDueAt.toISOString()}`);
+      log.mockClear();
+      await harness.advance('7d');
+      expect(log).not.toHaveBeenCalled();
     });
   },
 

@@ -1,0 +1,127 @@
+// @module-tag slow
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { cleanUpAfterTest, showWhenTestFails } from '../support/cleanup.js';
+import { contract, upTo } from '../support/contract.js';
+import { buildLastRelease, isShallowClone } from '../support/last-release.js';
+import { query } from '../support/postgres/replicated-postgres.js';
+import { startPostgres } from '../support/postgres/use-postgres.js';
+import { eventually, quietFor, withDeadline } from '../support/wait.js';
+
+const program = join(import.meta.dirname, '../support/processes/scheduled-member.mjs');
+const patient = { timeoutMs: 120_000, intervalMs: 200 };
+const tenants = upTo(10).map((number) => `tenant-${number}`);
+
+/** Records each occurrence that is committed to the outbox, whichever instance or edit has added it. */
+const recordOccurrences = `
+  CREATE TABLE fired (id text);
+  CREATE FUNCTION record_fired() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN INSERT INTO fired VALUES (NEW.id); RETURN NULL; END $$;
+  CREATE TRIGGER record_fired AFTER INSERT ON nestjs_stan.outbox
+    FOR EACH ROW WHEN (NEW.service = 'reports') EXECUTE FUNCTION record_fired()`;
+
+contract(
+  'outbox schedules under kills and edits',
+  (t) => {
+    const title = 'apply each occurrence once, and outlast instances of the last release';
+    if (isShallowClone()) {
+      it.skip(`${title} (skipped: a shallow clone lacks the last release)`);
+      return;
+    }
+
+    it(title, async ({ annotate }) => {
+      const [postgres, checkout] = await Promise.all([startPostgres(), buildLastRelease()]);
+      cleanUpAfterTest(postgres.stop);
+      // A program imports the package whose folder it is in.
+      const oldProgram = join(checkout, `scheduled-member-${t.name}.mjs`);
+      await copyFile(program, oldProgram);
+      const { url, clusterId } = t.broker;
+      const start = (release: 'old' | 'new') =>
+        startMember(release === 'old' ? oldProgram : program, { url, clusterId, broker: t.name, databaseUrl: postgres.url, release });
+      const select = (text: string) => query(postgres.url, text);
+      const readIds = async (from: string) => (await select(`SELECT id FROM ${from}`)).map(({ id }) => id).sort();
+      const untilApplied = async (count: number, where = 'true') => {
+        const { length } = await readIds(`effects WHERE ${where}`);
+        await eventually(async () => (await readIds(`effects WHERE ${where}`)).length >= length + count, patient);
+      };
+
+      await select('CREATE TABLE effects (id text, release text)');
+      const members = await Promise.all([start('new'), start('new')]);
+      await select(recordOccurrences);
+      // All of these are due every second, so an edit often meets an occurrence that is due or being fired.
+      const edit = (member: Member, cron: string, timeZone = 'UTC') => member.edit(tenants.map((id) => ({ id, cron, timeZone })));
+      const editAndKill = async () => {
+        for (let round = 0; round < 3; round += 1) {
+          await Promise.all([edit(members[0], '* * * * * *'), edit(members[1], '0-59 * * * * *', 'Asia/Tokyo')]);
+          await untilApplied(tenants.length / 2);
+        }
+        const interrupted = edit(members[0], '* * * * * *').catch(() => undefined);
+        await members.shift()!.kill();
+        await interrupted;
+      };
+      for (let kills = 0; kills < 2; kills += 1) {
+        await editAndKill();
+        members.push(await start('new'));
+      }
+      const old = await start('old');
+      await editAndKill();
+      await untilApplied(tenants.length, `release = 'old'`);
+
+      // Alone, the last release publishes the occurrences that are left, and does not touch the schedules that fall due.
+      await members.shift()!.kill();
+      const untilPublished = () =>
+        eventually(async () => expect(await readIds(`nestjs_stan.outbox WHERE service = 'reports'`)).toEqual([]), patient);
+      await untilPublished();
+      const readSchedules = () => select('SELECT * FROM nestjs_stan.outbox ORDER BY id');
+      const schedules = await readSchedules();
+      await quietFor(2_500);
+      expect([schedules.length, await readSchedules()]).toEqual([tenants.length, schedules]);
+
+      const resumedAt = new Date().toISOString();
+      const last = await start('new');
+      await old.kill();
+      for (const id of tenants) await untilApplied(1, `id LIKE '${id}@%' AND split_part(id, '@', 2) > '${resumedAt}'`);
+      await last.edit(tenants.map((id) => ({ id })));
+      await untilPublished();
+      expect(await readSchedules()).toEqual([]);
+      const fired = await readIds('fired');
+      expect(fired).toEqual([...new Set(fired)]);
+      await eventually(async () => expect(await readIds('effects')).toEqual(fired), patient);
+      await annotate(`${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by the last release`);
+    });
+  },
+  { clock: 'real', withoutEmbedded: true },
+);
+
+interface Member {
+  /** Rejects if the instance exits first. */
+  edit(edits: object[]): Promise<unknown>;
+  kill(): Promise<unknown>;
+}
+
+async function startMember(path: string, settings: object): Promise<Member> {
+  const child = fork(path, [JSON.stringify(settings)], { execArgv: [], silent: true });
+  let output = '';
+  for (const stream of [child.stdout!, child.stderr!]) stream.on('data', (text) => (output += text));
+  cleanUpAfterTest(() => child.kill('SIGKILL'));
+  showWhenTestFails(() => `--- ${path}\n${output.slice(-4_000)}`);
+  const exited = once(child, 'exit');
+  const receive = (what: string) => {
+    const failed = exited.then(() => Promise.reject(new Error('the instance has exited')));
+    return withDeadline(Promise.race([once(child, 'message'), failed]), { what, timeoutMs: patient.timeoutMs });
+  };
+  await receive('the instance to start');
+  return {
+    edit: (edits) => {
+      child.send(edits);
+      return receive('the instance to save');
+    },
+    kill: () => {
+      child.kill('SIGKILL');
+      return exited;
+    },
+  };
+}

@@ -1,0 +1,201 @@
+// @module-tag slow
+import type { StanContext, StanEventStore } from 'nestjs-stan';
+import { StanOutbox } from 'nestjs-stan';
+import { StanAdmin } from 'nestjs-stan/admin';
+import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
+import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
+import { describe, expect, it } from 'vitest';
+import { cleanUpAfterTest } from '../support/cleanup.js';
+import { contract, listenerFor, upTo } from '../support/contract.js';
+import { fresh } from '../support/fresh.js';
+import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
+import { usePostgres } from '../support/postgres/use-postgres.js';
+import { runCommand } from '../support/run-command.js';
+import { startServiceApp } from '../support/service-app.js';
+import { eventually } from '../support/wait.js';
+
+const patient = { timeoutMs: 60_000 };
+/** Not due while a test runs, except on one day in four years. */
+const leapDay = { cron: '0 0 29 2 *', timeZone: 'UTC' };
+
+describe('outbox schedules on Postgres', () => {
+  const postgres = usePostgres();
+
+  workEndToEnd(() => {
+    const schema = postgres.schema();
+    const update = (text: string, ...values: unknown[]) => postgres.pool.query(`UPDATE ${schema}.outbox SET ${text}`, values);
+    return {
+      store: new PostgresEventStore(fromPg(postgres.pool), { schema, sweepMs: 50 }),
+      flags: ['--database', postgres.url, '--schema', schema],
+      makeDue: (atMs) => update('due_at = $1, added_at = $1 WHERE due_at IS NOT NULL', atMs),
+      move: (from, to) => update('service = $2 WHERE service = $1', from, to),
+    };
+  });
+
+  it('are not read by the statements of an idle instance', async () => {
+    const schema = postgres.schema();
+    const sql = fromPg(postgres.pool);
+    let readCount = 0;
+    const countReads = `SELECT sum(pg_stat_get_xact_tuples_returned(oid)) AS count FROM pg_class
+                         WHERE relnamespace = CAST('${schema}' AS regnamespace)`;
+    const query: typeof sql.query = async (tx, text, values) => {
+      if (!text.includes('due_at <=')) return sql.query(tx, text, values);
+      const [before] = await sql.query(tx, countReads, []);
+      const rows = await sql.query(tx, text, values);
+      const [after] = await sql.query(tx, countReads, []);
+      readCount += Number(after.count) - Number(before.count);
+      return rows;
+    };
+    const store = new PostgresEventStore({ transaction: (work) => sql.transaction(work), query }, { schema });
+    await store.prepare();
+    const outbox = store.openOutbox('reports', () => undefined);
+    await outbox.prepare();
+    const schedule = { subject: 'report', headerText: '', payload: Buffer.alloc(0), ttlMs: undefined, dueAtMs: 2_000 };
+    await store.transaction((tx) => outbox.schedules!.save(tx, upTo(2_000).map((id) => ({ ...schedule, id: String(id) }))));
+    await postgres.pool.query(`ANALYZE ${schema}.outbox`);
+    await outbox.stats(1_000);
+    await outbox.round((round) => round.sweep(1_000, 250).then(() => round.fireSchedules!(1_000, 250, async () => [])));
+    expect(readCount).toBeLessThan(20);
+    await outbox.stats(2_000);
+    expect(readCount).toBeGreaterThanOrEqual(2_000);
+  });
+});
+
+describeWithMongo('outbox schedules on MongoDB', () => {
+  const mongo = useMongo();
+
+  workEndToEnd(() => {
+    const name = mongo.database();
+    const events = mongo.client.db(name).collection('nestjs_stan.outbox');
+    return {
+      store: new MongoEventStore(fromMongo(mongo.client, name), { sweepMs: 50 }),
+      flags: ['--database', `${mongo.server.url}${name}`],
+      makeDue: (atMs) => events.updateMany({ isDelayed: true }, { $set: { dueAtMs: atMs, addedAtMs: atMs } }),
+      move: (from, to) => events.updateMany({ service: from }, { $set: { service: to } }),
+    };
+  });
+});
+
+interface Database {
+  readonly store: StanEventStore;
+  readonly flags: string[];
+  readonly makeDue: (atMs: number) => Promise<unknown>;
+  readonly move: (from: string, to: string) => Promise<unknown>;
+}
+
+function workEndToEnd(create: () => Database): void {
+  contract(
+    'with a service',
+    (t) => {
+      async function start(store: StanEventStore, { service = 'reports', outboxRelay = true } = {}) {
+        const subject = fresh('report');
+        const runs: { id: string; data: unknown; dueAt: Date }[] = [];
+        const handle = (data: unknown, context: StanContext) =>
+          runs.push({ id: context.getEventId()!, data, dueAt: context.getDueAt()! });
+        const started = await startServiceApp(t.broker, {
+          options: { service, store, outbox: true, outboxRelay },
+          controllers: [listenerFor(subject, {}, handle)],
+        });
+        const outbox = started.app.get(StanOutbox);
+        const save = (ids: string[], to = subject) =>
+          store.transaction((tx) =>
+            outbox.addMany(tx, ids.map((id) => ({ subject: to, data: `for ${id}`, options: { id, ...leapDay } }))),
+          );
+        return { ...started, subject, runs, outbox, save };
+      }
+
+      it('two instances publish each of many due schedules once, and move them on', async () => {
+        const { store, makeDue } = create();
+        const { runs, save, outbox, subject } = await start(store);
+        await start(store);
+        const ids = upTo(600).map(String);
+        await save(ids);
+        const before = await outbox.getSchedule(subject, '1');
+        const dueAt = new Date(Date.now() - 1_000);
+        await makeDue(dueAt.getTime());
+        await eventually(async () => runs.length >= ids.length && (await outbox.stats()).waiting === 0, patient);
+        // A lease that expires on a busy machine may repeat a publish, but never under another id.
+        expect(new Set(runs.map(({ id }) => id))).toEqual(new Set(ids.map((id) => `${id}@${dueAt.toISOString()}`)));
+        expect(runs).toContainEqual({ id: `1@${dueAt.toISOString()}`, data: 'for 1', dueAt });
+        expect(await outbox.getSchedule(subject, '1')).toEqual(before);
+      });
+
+      it('an edit and cancel() keep an occurrence that is due', async () => {
+        const { store, makeDue, flags } = create();
+        const { save, outbox, subject } = await start(store, { outboxRelay: false });
+        await save(['edited', 'cancelled']);
+        const dueAt = new Date(Date.now() - 1_000);
+        await makeDue(dueAt.getTime());
+        await save(['edited']);
+        expect(await store.transaction((tx) => outbox.cancel(tx, subject, 'cancelled'))).toBe(true);
+        const events = JSON.parse((await runCommand(t.broker, 'outbox', 'list', '--json', ...flags)).out);
+        expect(events.map(({ id }) => id).sort()).toEqual(['cancelled', 'edited'].map((id) => `${id}@${dueAt.toISOString()}`));
+        expect(await outbox.getSchedule(subject, 'cancelled')).toBeUndefined();
+        expect((await outbox.getSchedule(subject, 'edited'))!.nextDueAt.getTime()).toBeGreaterThan(Date.now());
+      });
+
+      it('the commands list, filter and run schedules, and do not treat them as events', async () => {
+        const { store, flags } = create();
+        const { save, runs, subject, outbox, health } = await start(store);
+        await save(['a', 'b', 'c']);
+        await save(['a'], 'zone');
+        const run = (...argv: string[]) => runCommand(t.broker, ...argv, ...flags);
+        const list = async (...argv: string[]) =>
+          JSON.parse((await run('schedules', 'list', '--json', ...argv)).out).map((one) => `${one.subject} ${one.id}`);
+        expect((await run('schedules', 'list', '--limit', '3')).err).toContain('--cursor 3');
+        expect(await list('--limit', '2', '--cursor', '1')).toEqual([`${subject} b`, `${subject} c`]);
+        expect(await list('--id', 'a')).toEqual([`${subject} a`, 'zone a']);
+        expect([await list('--subject', 'zone'), await list('--service', 'other')]).toEqual([['zone a'], []]);
+        expect((await run('schedules', 'list', '--id', 'b')).out).toMatch(/ b +reports +0 0 29 2 \* \(UTC\) +\d{4}-02-29/);
+
+        const before = await outbox.getSchedule(subject, 'b');
+        const { out } = await run('schedules', 'run', subject, '--id', 'b');
+        await eventually(() => runs.length === 1, patient);
+        const dueAt = runs[0].dueAt.toISOString();
+        expect([runs[0].id, runs[0].data, out]).toEqual([`b@${dueAt}`, 'for b', expect.stringContaining(dueAt)]);
+        expect((await run('schedules', 'run', subject, '--id', 'd')).err).toContain('no outbox has the schedule');
+
+        await eventually(async () => (await outbox.stats()).waiting === 0, patient);
+        expect((await run('outbox', 'list', '--json')).out.trim()).toBe('[]');
+        expect((await run('outbox', 'discard', '--subject', subject, '--yes')).err).toContain('has no event');
+        expect((await run('doctor', '--json')).out).not.toContain('outbox');
+        expect([outbox.problems(), await outbox.getSchedule(subject, 'b')]).toEqual([[], before]);
+        expect(JSON.stringify(await health.check())).not.toContain('degraded');
+      });
+
+      it('StanAdmin pages through several stores, and does not reveal a redacted id', async () => {
+        const stores = [create().store, create().store];
+        await (await start(stores[0])).save(['a', 'b', 'c'], 'report');
+        await (await start(stores[1], { service: 'other' })).save(['d', 'secret'], 'report');
+        const { url: servers, clusterId, monitoringUrl: monitoring } = t.broker;
+        const redact = { payload: () => undefined, headers: (all) => ({ ...all, id: all.id.replace('secret', '***') }) };
+        const admin = new StanAdmin({ servers, clusterId, monitoring, stores, redact });
+        cleanUpAfterTest(() => admin.close());
+        const pages: unknown[] = [];
+        for (let cursor: string | undefined = '0'; cursor !== undefined; ) {
+          const page = await admin.schedules.list({ subject: 'report', limit: 2, cursor });
+          pages.push(page.items.map(({ id }) => id));
+          cursor = page.next;
+        }
+        expect(pages).toEqual([['a', 'b'], ['c', 'd'], ['***']]);
+        expect((await admin.schedules.list({ id: 'secret' })).items).toEqual([]);
+      });
+
+      it('doctor reports the overdue schedules of a renamed service, which run once they are moved', async () => {
+        const { store, flags, makeDue, move } = create();
+        const renamed = await start(store, { service: 'new-name' });
+        const old = await start(store, { service: 'old-name' });
+        await old.save(['acme'], renamed.subject);
+        await old.close();
+        await makeDue(Date.now() - 120_000);
+        const findings = JSON.parse((await runCommand(t.broker, 'doctor', '--json', ...flags)).out);
+        expect(findings.filter(({ rule }) => rule.startsWith('outbox'))).toMatchObject([
+          { rule: 'outbox-schedules-overdue', service: 'old-name' },
+        ]);
+        await move('schedules of old-name', 'schedules of new-name');
+        await eventually(() => renamed.runs.length === 1, patient);
+      });
+    },
+    { clock: 'real' },
+  );
+}
