@@ -99,7 +99,7 @@ function workEndToEnd(create: () => Database): void {
         const outbox = started.app.get(StanOutbox);
         const save = (ids: string[], to = subject) =>
           store.transaction((tx) =>
-            outbox.addMany(tx, ids.map((id) => ({ subject: to, data: `for ${id}`, options: { id, ...leapDay } }))),
+            outbox.addMany(tx, ids.map((id) => ({ subject: to, data: { tenant: id }, options: { id, ...leapDay } }))),
           );
         return { ...started, subject, runs, outbox, save };
       }
@@ -116,7 +116,7 @@ function workEndToEnd(create: () => Database): void {
         await eventually(async () => runs.length >= ids.length && (await outbox.stats()).waiting === 0, patient);
         // A lease that expires on a busy machine may repeat a publish, but never under another id.
         expect(new Set(runs.map(({ id }) => id))).toEqual(new Set(ids.map((id) => `${id}@${dueAt.toISOString()}`)));
-        expect(runs).toContainEqual({ id: `1@${dueAt.toISOString()}`, data: 'for 1', dueAt });
+        expect(runs).toContainEqual({ id: `1@${dueAt.toISOString()}`, data: { tenant: '1' }, dueAt });
         expect(await outbox.getSchedule(subject, '1')).toEqual(before);
       });
 
@@ -152,7 +152,7 @@ function workEndToEnd(create: () => Database): void {
         const { out } = await run('schedules', 'run', subject, '--id', 'b');
         await eventually(() => runs.length === 1, patient);
         const dueAt = runs[0].dueAt.toISOString();
-        expect([runs[0].id, runs[0].data, out]).toEqual([`b@${dueAt}`, 'for b', expect.stringContaining(dueAt)]);
+        expect([runs[0].id, runs[0].data, out]).toEqual([`b@${dueAt}`, { tenant: 'b' }, expect.stringContaining(dueAt)]);
         expect((await run('schedules', 'run', subject, '--id', 'd')).err).toContain('no outbox has the schedule');
 
         await eventually(async () => (await outbox.stats()).waiting === 0, patient);
@@ -168,7 +168,11 @@ function workEndToEnd(create: () => Database): void {
         await (await start(stores[0])).save(['a', 'b', 'c'], 'report');
         await (await start(stores[1], { service: 'other' })).save(['d', 'secret'], 'report');
         const { url: servers, clusterId, monitoringUrl: monitoring } = t.broker;
-        const redact = { payload: () => undefined, headers: (all) => ({ ...all, id: all.id.replace('secret', '***') }) };
+        const redact = {
+          payload: (data: Buffer) => Buffer.from(String(data).replace('secret', '[redacted]')),
+          headers: (all) => all,
+        };
+        const alias = expect.stringMatching(/^\[redacted \w{8}\]$/);
         const admin = new StanAdmin({ servers, clusterId, monitoring, stores, redact });
         cleanUpAfterTest(() => admin.close());
         const pages: unknown[] = [];
@@ -177,8 +181,12 @@ function workEndToEnd(create: () => Database): void {
           pages.push(page.items.map(({ id }) => id));
           cursor = page.next;
         }
-        expect(pages).toEqual([['a', 'b'], ['c', 'd'], ['***']]);
-        expect((await admin.schedules.list({ id: 'secret' })).items).toEqual([]);
+        expect(pages).toEqual([['a', 'b'], ['c', 'd'], [alias]]);
+        const list = async (id: string) => (await admin.schedules.list({ id })).items;
+        expect([await list('secret'), await list('a')]).toMatchObject([[], [{ payload: { text: '{"tenant":"a"}' } }]]);
+        const [hidden] = await list(pages.flat().at(-1) as string);
+        expect([hidden.service, JSON.stringify(hidden)]).toEqual(['other', expect.not.stringContaining('secret')]);
+        expect(await admin.schedules.run({ subject: 'report', id: hidden.id })).toMatchObject({ done: 1 });
       });
 
       it('doctor reports the overdue schedules of a renamed service, which run once they are moved', async () => {

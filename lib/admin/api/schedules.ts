@@ -1,4 +1,4 @@
-import type { ActionResult, Page, PageQuery, UnavailableSource } from './common.js';
+import type { ActionResult, Page, PageQuery, PayloadView, UnavailableSource } from './common.js';
 import type { EventState } from './events.js';
 
 /**
@@ -39,11 +39,13 @@ export interface ScheduleItem {
   /** The service that owns the queue group in `service`. Omitted if both have the same name. */
   readonly owner?: string | undefined;
   readonly subject: string;
-  /** Set only for a schedule in an outbox, as are `headers` and `bytes`. */
+  /**
+   * Set only for a schedule in an outbox, as are `headers` and `payload`. An id that `redact` hides becomes an alias, which
+   * `list()` and `run()` accept.
+   */
   readonly id?: string | undefined;
   readonly headers?: Readonly<Record<string, string>> | undefined;
-  /** The size of the payload. */
-  readonly bytes?: number | undefined;
+  readonly payload?: PayloadView | undefined;
   readonly expression: string;
   readonly timeZone: string;
   readonly noOverlap: boolean;

@@ -81,6 +81,7 @@ export interface ScheduleAdmin {
   count(filter: ScheduleFilter): Promise<number>;
   /** Sorted by service, subject and id. */
   list(filter: ScheduleFilter, offset: number, limit: number): Promise<ScheduleEntry[]>;
+  listIds(filter: ScheduleFilter, limit: number): Promise<string[]>;
   /** Adds an occurrence to the outbox, without moving the schedule. False if the schedule is gone or has changed. */
   addOccurrence(entry: ScheduleEntry, occurrence: OutboxOccurrence): Promise<boolean>;
   /** For each service, the schedules that were due before `beforeMs`. */
@@ -91,8 +92,7 @@ export type ScheduleFilter = Readonly<Partial<Record<'service' | 'subject' | 'id
 
 export interface ScheduleEntry extends OutboxScheduleInfo {
   readonly service: string;
-  /** Size of the payload. */
-  readonly bytes: number;
+  readonly payload: Buffer;
 }
 
 export interface OverdueSchedules {

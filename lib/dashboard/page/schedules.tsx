@@ -1,40 +1,55 @@
 import type { VNode } from 'preact';
 import type { EventState } from '../../admin/api/events.js';
 import type { ScheduleItem, SchedulePage, ScheduleRun } from '../../admin/api/schedules.js';
-import { Empty, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
+import { Empty, FilterInput, handleSubmit, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
 import type { Tone } from './components.js';
 import { formatAge, formatTime, getAgeMs } from './format.js';
-import { href } from './location.js';
+import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
+import { OutboxSchedules } from './outbox-schedules.js';
 import { ServiceName } from './service-name.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 import { useResource } from './use-resource.js';
 
-export function SchedulesScreen({ filters: { cursor } }: { filters: Filters }): VNode {
+export function SchedulesScreen({ filters }: { filters: Filters }): VNode {
+  const { service, subject, id, cursor } = filters;
   const { info } = useSession();
-  const page = useResource<SchedulePage>('schedules', { cursor });
+  const page = useResource<SchedulePage>('schedules', { service, subject, id, cursor });
+  const jobs = page.data?.items.filter((item) => item.id === undefined) ?? [];
+  const isFiltered = (service ?? subject ?? id ?? cursor) !== undefined;
   const columns = ['Service', 'Job', 'Last run', 'Result', 'Next run', ...(info.readOnly ? [] : ['_Actions'])];
   return (
     <>
-      <h1>Schedules</h1>
+      <div class="row">
+        <h1 class="grow">Schedules</h1>
+        <form class="row" role="search" onSubmit={handleSubmit((fields) => navigate('schedules', fields))}>
+          <FilterInput name="service" label="Service" value={service} />
+          <FilterInput name="subject" label="Subject" value={subject} />
+          {info.stores > 0 && <FilterInput name="id" label="Schedule id" value={id} />}
+          <button>Filter</button>
+        </form>
+      </div>
       <Loaded resource={page} name="The schedules">
         {({ items, next, unavailable }) => (
           <div class="card">
             <Unavailable sources={unavailable} />
-            {items.length > 0 && (
+            {jobs.length > 0 && (
               <Table label="Table of schedules" columns={columns}>
-                {items.map((item) => (
+                {jobs.map((item) => (
                   <Row item={item} key={`${item.service} ${item.subject}`} />
                 ))}
               </Table>
             )}
-            {items.length + unavailable.length === 0 && (
+            <OutboxSchedules items={items.filter((item) => item.id !== undefined)} />
+            {items.length + unavailable.length === 0 && isFiltered && <Empty title="No matching schedules" />}
+            {items.length + unavailable.length === 0 && !isFiltered && (
               <Empty title="No schedules">
                 A job appears here once a service has started with <code>@StanCron</code>.
+                {info.stores === 0 && ' The schedules in an outbox need a connected database.'}
               </Empty>
             )}
-            <Pager cursor={cursor} next={next} toHref={(to) => href('schedules', { cursor: to })} />
+            <Pager cursor={cursor} next={next} toHref={(to) => href('schedules', { ...filters, cursor: to })} />
           </div>
         )}
       </Loaded>

@@ -59,7 +59,7 @@ export const reads = {
   redeliveries: (admin, input) => admin.redeliveries(readParameters(input, {}, { service: text, subject })),
   running: (admin, input) => admin.running.list(readParameters(input, {}, waiting)),
   throughput: (admin, input) => admin.throughput({ sinceMs: readParameters(input, {}, { since: duration }).since }),
-  schedules: (admin, input) => admin.schedules.list(readParameters(input, {}, waiting)),
+  schedules: (admin, input) => admin.schedules.list(readParameters(input, {}, { ...waiting, id: text })),
   delayed: (admin, input) => admin.delayed.list(readParameters(input, {}, waiting)),
 } satisfies Record<string, (admin: StanAdmin, input: Input) => Promise<object>>;
 
@@ -87,7 +87,7 @@ export const actions = {
   },
   'running/cancel': (admin, input, by) =>
     admin.running.cancel({ ...readParameters(input, { service: text, subject, sequence }, {}), by }),
-  'schedules/run': (admin, input) => admin.schedules.run(readParameters(input, { service: text, subject }, {})),
+  'schedules/run': (admin, input) => admin.schedules.run(readParameters(input, { service: text, subject }, { id: text })),
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/discard': (admin, input) =>
     admin.outbox.discard(readParameters(input, { service: text, subject, id: text }, {})),

@@ -9,7 +9,7 @@ import type {
 import type { MongoCollection, MongoDocument } from './driver.js';
 import { scheduleServices } from './outbox-collections.js';
 import type { OutboxDocument } from './outbox-collections.js';
-import { toOccurrenceDocument } from './outbox-schedules.js';
+import { toOccurrenceDocument, toSchedule } from './outbox-schedules.js';
 
 export class MongoScheduleAdmin implements ScheduleAdmin {
   constructor(private readonly getEvents: () => Promise<MongoCollection>) {}
@@ -25,16 +25,16 @@ export class MongoScheduleAdmin implements ScheduleAdmin {
       { $sort: { service: 1, subject: 1, id: 1 } },
       { $skip: offset },
       { $limit: limit },
-      { $project: { payload: 0 } },
     ]);
-    return (found as unknown as OutboxDocument[]).map(({ service, subject, id, headerText, addedAtMs, bytes }) => ({
-      service: service.slice(scheduleServicePrefix.length),
-      subject,
-      id,
-      headerText,
-      dueAtMs: addedAtMs,
-      bytes,
+    return (found as unknown as OutboxDocument[]).map((document) => ({
+      ...toSchedule(document),
+      service: document.service.slice(scheduleServicePrefix.length),
     }));
+  }
+
+  async listIds(filter: ScheduleFilter, limit: number): Promise<string[]> {
+    const found = await this.aggregate([{ $match: toMatch(filter) }, { $limit: limit }, { $project: { _id: 0, id: 1 } }]);
+    return found.map(({ id }) => String(id));
   }
 
   async addOccurrence(entry: ScheduleEntry, occurrence: OutboxOccurrence): Promise<boolean> {

@@ -10,7 +10,7 @@ import type { ReadRows } from './event-records.js';
 import { quoted } from './migrations.js';
 import { scheduleColumns, toScheduleInfo } from './outbox-schedules.js';
 import { isDelayed, isSchedule } from './outbox-tables.js';
-import { getCells } from './rows.js';
+import { getCells, toBuffer } from './rows.js';
 
 export class PostgresScheduleAdmin implements ScheduleAdmin {
   private readonly table: string;
@@ -29,7 +29,7 @@ export class PostgresScheduleAdmin implements ScheduleAdmin {
 
   async list(filter: ScheduleFilter, offset: number, limit: number): Promise<ScheduleEntry[]> {
     const rows = await this.query(
-      `SELECT ${scheduleColumns}, service, octet_length(payload) AS bytes
+      `SELECT ${scheduleColumns}, service, payload
          FROM ${this.table}
         WHERE ${matches}
         ORDER BY service, subject, id
@@ -38,9 +38,15 @@ export class PostgresScheduleAdmin implements ScheduleAdmin {
       [...toValues(filter), offset, limit],
     );
     return rows.map((row) => {
-      const [service, bytes] = getCells(row).slice(-2);
-      return { ...toScheduleInfo(row), service: toService(service), bytes: Number(bytes) };
+      const [service, payload] = getCells(row).slice(-2);
+      return { ...toScheduleInfo(row), service: toService(service), payload: toBuffer(payload) };
     });
+  }
+
+  async listIds(filter: ScheduleFilter, limit: number): Promise<string[]> {
+    const text = `SELECT ':' || id AS schedule_id FROM ${this.table} WHERE ${matches} LIMIT $4`;
+    const rows = await this.query(text, [...toValues(filter), limit]);
+    return rows.map((row) => String(getCells(row)[0]).slice(1));
   }
 
   async addOccurrence(entry: ScheduleEntry, { id, headerText, addedAtMs }: OutboxOccurrence): Promise<boolean> {

@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { Controller } from '@nestjs/common';
 import type { Type } from '@nestjs/common';
-import { NonRetriableException, StanCron } from 'nestjs-stan';
+import { NonRetriableException, StanCron, StanOutbox } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
+import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { TestBroker } from '../../support/brokers.js';
@@ -12,6 +13,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { startDashboardCommand } from '../../support/dashboard.js';
 import { assertAccessible, useBrowser } from '../../support/dashboard-page.js';
+import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { eventually } from '../../support/wait.js';
 
@@ -22,6 +24,7 @@ const title = `the work that the dashboard shows${row.missing === undefined ? ''
 
 describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
   const open = useBrowser();
+  const postgres = usePostgres();
   let broker: TestBroker;
   beforeAll(async () => {
     broker = await row.start();
@@ -150,6 +153,44 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await shows(table, /rates\.fetch .*manual Failed .*<img src=x.*report\.send .*manual Succeeded/);
     await assertAccessible(page);
     await assertReadOnly(page, '#/schedules', /report\.send/);
+  });
+
+  it('pages, filters and runs the schedules of an outbox, and hides their redacted values', async () => {
+    const schema = postgres.schema();
+    const store = new PostgresEventStore(fromPg(postgres.pool), { schema });
+    const handled: unknown[] = [];
+    const { app } = await startServiceApp(broker, {
+      options: { service: 'digests', store, outbox: true },
+      controllers: [listenerFor('digest.due', {}, (data) => handled.push(data))],
+    });
+    const toEvent = (id: string, data: object) => ({ subject: 'digest.due', data, options: { id, cron: '0 9 29 2 *' } });
+    const events = upTo(50).map((number) => toEvent(`tenant-${number}`, { plan: 'gold' }));
+    events.push(toEvent(html, {}), toEvent('user-hunter22', { token: 'hunter22' }));
+    await store.transaction((tx) => app.get(StanOutbox).addMany(tx, events));
+    const flags = ['--database', postgres.url, '--schema', schema];
+    const dashboard = await startDashboardCommand(broker, [...flags, '--allow-writes']);
+    const page = await open(`${dashboard.url}#/schedules?service=digests`);
+    const table = page.getByRole('table');
+    await shows(table, /digest\.due 0 9 29 2 \* \(UTC\) tenant-1 .* in \d+/);
+    await assertAccessible(page);
+    await page.getByRole('link', { name: /Next/ }).click();
+    await shows(table, /\[redacted \w{8}\]/);
+    expect(await page.content()).not.toContain('hunter22');
+    await table.getByRole('button', { name: /redacted/ }).click();
+    await page.getByRole('dialog').getByRole('button', { name: 'Run', exact: true }).click();
+    await eventually(() => expect(handled).toEqual([{ token: 'hunter22' }]), patient);
+
+    for (const [id, text] of [[html, /<img src=x/], ['user-hunter22', /No matching schedules/]] as const) {
+      await page.getByLabel('Schedule id').fill(id);
+      await page.keyboard.press('Enter');
+      await shows(page.getByRole('main'), text);
+      expect(await page.locator('img').count()).toBe(0);
+    }
+
+    await page.goto(`${(await startDashboardCommand(broker, [...flags, '--no-payloads'])).url}#/schedules?id=tenant-7`);
+    await table.getByText('tenant-7').click();
+    await shows(table, /tenant-7 Payload This dashboard does not show payloads/);
+    expect(await table.getByRole('button').allInnerTexts()).toEqual([]);
   });
 
   it('links an event and its dead letter to their trace', async () => {

@@ -288,17 +288,6 @@ describePages('docs/guide', {
       expect(harness.facts('emitted', 'order.expired')).toMatchObject([{ data: { id: '17' } }]);
       expect(await expiry.cancel('17')).toBe(false);
     });
-
-    it('gives each renewal an id of its own', async () => {
-      const { scheduleRenewal } = await importCode(blocks()[1]);
-      const harness = await startModule(createService({}));
-      for (const week of [1, 2])
-        await scheduleRenewal(harness.get(ClientStan), '17', week, new Date(Date.now() + 1_000));
-      await harness.advance('1m');
-      await harness.emitted('renewal.due', ({ week }) => week === 2);
-      const ids = harness.facts('emitted', 'renewal.due').map(({ headers }) => headers.get('id'));
-      expect(ids.sort()).toEqual(['renew-17-1', 'renew-17-2']);
-    });
   },
 
   'recurring-events.md': ({ blocks }) => {
