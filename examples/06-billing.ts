@@ -5,12 +5,13 @@
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NestFactory } from '@nestjs/core';
-import { ClientStan, ServerStan, startService } from 'nestjs-stan';
+import { ClientStan, ServerStan, StanOutbox, startService } from 'nestjs-stan';
 import { StanBroker } from 'nestjs-stan/broker';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { RateLimiterMemory } from 'rate-limiter-flexible';
 import { BillingModule } from './billing/billing.module.js';
 import { Accounts, PaymentProvider } from './billing/stand-ins.js';
+import { Statements } from './billing/statements.js';
 
 const broker = await StanBroker.start({ port: 0, jetstream: true, clock: 'virtual' });
 const customers = ['ada', 'ben', 'cleo', 'dan', 'eve', 'finn', 'gus', 'hana'];
@@ -42,6 +43,11 @@ async function report(title: string, untilCount: number): Promise<void> {
 
 const first = await startInstance();
 const second = await startInstance();
+
+// A schedule per customer: see billing/statements.ts.
+await store.transaction((tx) => first.get(Statements).choose(tx, 'ada', '0 9 * * MON', 'Europe/Berlin'));
+const schedule = await second.get(StanOutbox).getSchedule('statement.due', 'ada');
+console.log(`ada's next statement is due at ${schedule?.nextDueAt.toISOString()}`);
 
 // Runs the nightly job now instead of at 2:00.
 const dueAt = new Date().toISOString();

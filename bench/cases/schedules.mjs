@@ -22,7 +22,12 @@ export default [
     async setup(env) {
       const [broker, database] = await Promise.all([env.broker('jetstream'), env.postgres()]);
       return async (contestant) => {
-        const args = { broker: broker.address, database, subject: await broker.createSubject(), count: env.count(count) };
+        const args = {
+          broker: broker.address,
+          database,
+          subject: await broker.createSubject(),
+          count: env.count(count),
+        };
         return env.call(contestant, 'schedules', contestant === own ? 'fire' : 'fireOnPgBoss', args);
       };
     },
@@ -42,7 +47,12 @@ export default [
       return async (contestant) => {
         const call = (operation, args) => env.call(contestant, 'schedules', operation, args);
         const [subject, ms] = [await broker.createSubject(), env.count(idleMs)];
-        await call('startIdle', { broker: broker.address, database, subject, count: contestant === own ? env.count(count) : 0 });
+        await call('startIdle', {
+          broker: broker.address,
+          database,
+          subject,
+          count: contestant === own ? env.count(count) : 0,
+        });
         // Leaves out the start, and the collection of the garbage of the saving.
         await call('measureIdle', { ms: ms / 2 });
         const before = getTreeCpuMicros(database.pid);

@@ -6,6 +6,7 @@ import type { StanCronEvent, StanServiceOptions } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { Accounts, PaymentProvider } from './stand-ins.js';
 import type { Invoice } from './stand-ins.js';
+import { Statements } from './statements.js';
 
 const hourMs = 3_600_000;
 
@@ -43,7 +44,7 @@ class Billing {
   }
 }
 
-@Module({ controllers: [Billing] })
+@Module({ controllers: [Statements, Billing] })
 export class BillingModule {
   /** One instance of the service. All instances get the same store, limiter, accounts and provider. */
   static register({ accounts, provider, ...options }: BillingOptions): DynamicModule {

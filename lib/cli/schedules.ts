@@ -27,7 +27,10 @@ interface ScheduleFlags extends ConnectionFlags, Partial<DatabaseFlags> {
 export function runSchedules(argv: readonly string[], io: CliIo): Promise<number> {
   const program = createProgram('schedules', 'Lists the @StanCron jobs and outbox schedules, or runs one now.', io);
 
-  const list = addFlags(program.command('list').description('list the jobs with their last runs, then the outbox schedules'), io)
+  const list = addFlags(
+    program.command('list').description('list the jobs with their last runs, then the outbox schedules'),
+    io,
+  )
     .option('--service <name>', 'only this service or group')
     .option('--subject <subject>', 'only this subject', toSubject)
     .option('--id <id>', 'only the outbox schedules with this id')
@@ -41,7 +44,11 @@ export function runSchedules(argv: readonly string[], io: CliIo): Promise<number
     const { items, next, unavailable } = await withAdmin(flags, io, (admin) => admin.schedules.list(query));
     if (flags.json === true) printJson(io, items);
     else if (items.length > 0) printSchedules(io, items);
-    else if (!unavailable.some(({ isStandby }) => isStandby)) printLine(io.stderr, (subject ?? id ?? cursor) === undefined ? 'no service has a schedule' : 'no schedule matches');
+    else if (!unavailable.some(({ isStandby }) => isStandby))
+      printLine(
+        io.stderr,
+        (subject ?? id ?? cursor) === undefined ? 'no service has a schedule' : 'no schedule matches',
+      );
     if (next !== undefined) printLine(io.stderr, `there are more: continue with --cursor ${next}`);
     return printUnavailable(io, unavailable) ? 1 : 0;
   });
@@ -76,7 +83,11 @@ function printSchedules(io: CliIo, items: readonly ScheduleItem[]): void {
   const hasIds = items.some(({ id }) => id !== undefined);
   const titles = ['SUBJECT', ...(hasIds ? ['ID'] : []), 'SERVICE', 'SCHEDULE', 'NEXT', 'LAST RUN', 'RESULT'];
   const rows = items.map((item) => (hasIds ? toCells(item).toSpliced(1, 0, item.id ?? '') : toCells(item)));
-  printTable(io, titles.map((title) => ({ title })), rows);
+  printTable(
+    io,
+    titles.map((title) => ({ title })),
+    rows,
+  );
 }
 
 /** As the result of a job, "sent" would read as a success. */

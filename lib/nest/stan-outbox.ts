@@ -243,7 +243,9 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     const schedules = this.opened?.store.schedules;
     if (schedules === undefined || this.clock.stopAt === undefined || this.stopping !== undefined) return;
     // The relay reports a database that fails.
-    const dueAtMs = await withStoreTimeout(({ signal }) => schedules.findNextDueTime(afterMs, signal)).catch(() => undefined);
+    const dueAtMs = await withStoreTimeout(({ signal }) => schedules.findNextDueTime(afterMs, signal)).catch(
+      () => undefined,
+    );
     if (dueAtMs !== undefined) this.clock.stopAt(dueAtMs);
   }
 
@@ -327,7 +329,12 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     });
   }
 
-  private async saveSchedules(tx: Tx, added: readonly NewSchedule[], queue: OutboxCallQueue, assertOpen: () => void): Promise<void> {
+  private async saveSchedules(
+    tx: Tx,
+    added: readonly NewSchedule[],
+    queue: OutboxCallQueue,
+    assertOpen: () => void,
+  ): Promise<void> {
     const store = this.getSchedules('the option "cron"');
     assertOpen();
     const { schedules, occurrences } = await this.scheduler.planSave(store, tx, added);
@@ -336,7 +343,12 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     await this.writeEvents(tx, occurrences, queue, assertOpen);
   }
 
-  private async writeEvents(tx: Tx, events: readonly NewOutboxEvent[], queue: OutboxCallQueue, assertOpen: () => void): Promise<void> {
+  private async writeEvents(
+    tx: Tx,
+    events: readonly NewOutboxEvent[],
+    queue: OutboxCallQueue,
+    assertOpen: () => void,
+  ): Promise<void> {
     const { store, relay } = this.open();
     const write = async (statement: () => Promise<unknown> | undefined): Promise<void> => {
       assertOpen();

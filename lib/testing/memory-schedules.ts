@@ -1,8 +1,4 @@
-import type {
-  OutboxSchedule,
-  OutboxScheduleName,
-  OutboxSchedules,
-} from '../core/store/outbox-schedules.js';
+import type { OutboxSchedule, OutboxScheduleName, OutboxSchedules } from '../core/store/outbox-schedules.js';
 import type { NewOutboxEvent, OutboxRound } from '../core/store/outbox-store.js';
 
 /** The schedules of a `MemoryOutbox`. */

@@ -4,7 +4,12 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 
 import type { StanEventStore } from '../core/store/event-store.js';
-import type { OutboxFiring, OutboxSchedule, OutboxScheduleInfo, OutboxSchedules } from '../core/store/outbox-schedules.js';
+import type {
+  OutboxFiring,
+  OutboxSchedule,
+  OutboxScheduleInfo,
+  OutboxSchedules,
+} from '../core/store/outbox-schedules.js';
 import type {
   NewOutboxEvent,
   OutboxEvent,
@@ -29,7 +34,13 @@ export function outboxContract(make: () => StanEventStore | Promise<StanEventSto
       const fixture = await openFixture(await make());
       const { schedules } = fixture.outbox;
       if (schedules !== undefined) await check(toScheduleFixture(fixture, schedules));
-      else await fixture.outbox.round(async (round) => ok(!('fireSchedules' in round) || round.fireSchedules === undefined, 'the outbox has fireSchedules(), but no schedules'));
+      else
+        await fixture.outbox.round(async (round) =>
+          ok(
+            !('fireSchedules' in round) || round.fireSchedules === undefined,
+            'the outbox has fireSchedules(), but no schedules',
+          ),
+        );
     },
   }));
   return Object.entries(cases)
@@ -323,7 +334,14 @@ const scheduleCases: Readonly<Record<string, (fixture: ScheduleFixture) => Promi
       names.map((id) => `${id}@${now}`),
     );
   },
-  'fires past a schedule that an open transaction is changing': async ({ store, schedules, outside, save, fire, ids }) => {
+  'fires past a schedule that an open transaction is changing': async ({
+    store,
+    schedules,
+    outside,
+    save,
+    fire,
+    ids,
+  }) => {
     const changed = createSchedule({ id: 'changed', dueAtMs: now - 1 });
     await save(changed, { id: 'due' });
     await store.transaction(async (tx) => {
@@ -336,7 +354,15 @@ const scheduleCases: Readonly<Record<string, (fixture: ScheduleFixture) => Promi
     await fire(now);
     deepEqual(await ids(), [`due@${now}`]);
   },
-  'keeps schedules apart from delayed events and other services': async ({ store, outbox, add, save, get, sweep, fire }) => {
+  'keeps schedules apart from delayed events and other services': async ({
+    store,
+    outbox,
+    add,
+    save,
+    get,
+    sweep,
+    fire,
+  }) => {
     await save({ id: 'same' });
     await add({ id: 'same', dueAtMs: now });
     equal(await store.transaction((tx) => outbox.cancel(tx, 'orders', 'same')), true);

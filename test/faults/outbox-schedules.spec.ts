@@ -40,7 +40,13 @@ contract(
       await copyFile(program, oldProgram);
       const { url, clusterId } = t.broker;
       const start = (release: 'old' | 'new') =>
-        startMember(release === 'old' ? oldProgram : program, { url, clusterId, broker: t.name, databaseUrl: postgres.url, release });
+        startMember(release === 'old' ? oldProgram : program, {
+          url,
+          clusterId,
+          broker: t.name,
+          databaseUrl: postgres.url,
+          release,
+        });
       const select = (text: string) => query(postgres.url, text);
       const readIds = async (from: string) => (await select(`SELECT id FROM ${from}`)).map(({ id }) => id).sort();
       const untilApplied = async (count: number, where = 'true') => {
@@ -52,7 +58,8 @@ contract(
       const members = await Promise.all([start('new'), start('new')]);
       await select(recordOccurrences);
       // All of these are due every second, so an edit often meets an occurrence that is due or being fired.
-      const edit = (member: Member, cron: string, timeZone = 'UTC') => member.edit(tenants.map((id) => ({ id, cron, timeZone })));
+      const edit = (member: Member, cron: string, timeZone = 'UTC') =>
+        member.edit(tenants.map((id) => ({ id, cron, timeZone })));
       const editAndKill = async () => {
         for (let round = 0; round < 3; round += 1) {
           await Promise.all([edit(members[0], '* * * * * *'), edit(members[1], '0-59 * * * * *', 'Asia/Tokyo')]);
@@ -73,7 +80,10 @@ contract(
       // Alone, the last release publishes the occurrences that are left, and does not touch the schedules that fall due.
       await members.shift()!.kill();
       const untilPublished = () =>
-        eventually(async () => expect(await readIds(`nestjs_stan.outbox WHERE service = 'reports'`)).toEqual([]), patient);
+        eventually(
+          async () => expect(await readIds(`nestjs_stan.outbox WHERE service = 'reports'`)).toEqual([]),
+          patient,
+        );
       await untilPublished();
       const readSchedules = () => select('SELECT * FROM nestjs_stan.outbox ORDER BY id');
       const schedules = await readSchedules();
@@ -90,7 +100,9 @@ contract(
       const fired = await readIds('fired');
       expect(fired).toEqual([...new Set(fired)]);
       await eventually(async () => expect(await readIds('effects')).toEqual(fired), patient);
-      await annotate(`${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by the last release`);
+      await annotate(
+        `${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by the last release`,
+      );
     });
   },
   { clock: 'real', withoutEmbedded: true },

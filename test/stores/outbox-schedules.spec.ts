@@ -23,7 +23,8 @@ describe('outbox schedules on Postgres', () => {
 
   workEndToEnd(() => {
     const schema = postgres.schema();
-    const update = (text: string, ...values: unknown[]) => postgres.pool.query(`UPDATE ${schema}.outbox SET ${text}`, values);
+    const update = (text: string, ...values: unknown[]) =>
+      postgres.pool.query(`UPDATE ${schema}.outbox SET ${text}`, values);
     return {
       store: new PostgresEventStore(fromPg(postgres.pool), { schema, sweepMs: 50 }),
       flags: ['--database', postgres.url, '--schema', schema],
@@ -51,7 +52,12 @@ describe('outbox schedules on Postgres', () => {
     const outbox = store.openOutbox('reports', () => undefined);
     await outbox.prepare();
     const schedule = { subject: 'report', headerText: '', payload: Buffer.alloc(0), ttlMs: undefined, dueAtMs: 2_000 };
-    await store.transaction((tx) => outbox.schedules!.save(tx, upTo(2_000).map((id) => ({ ...schedule, id: String(id) }))));
+    await store.transaction((tx) =>
+      outbox.schedules!.save(
+        tx,
+        upTo(2_000).map((id) => ({ ...schedule, id: String(id) })),
+      ),
+    );
     await postgres.pool.query(`ANALYZE ${schema}.outbox`);
     await outbox.stats(1_000);
     await outbox.round((round) => round.sweep(1_000, 250).then(() => round.fireSchedules!(1_000, 250, async () => [])));
@@ -99,7 +105,10 @@ function workEndToEnd(create: () => Database): void {
         const outbox = started.app.get(StanOutbox);
         const save = (ids: string[], to = subject) =>
           store.transaction((tx) =>
-            outbox.addMany(tx, ids.map((id) => ({ subject: to, data: { tenant: id }, options: { id, ...leapDay } }))),
+            outbox.addMany(
+              tx,
+              ids.map((id) => ({ subject: to, data: { tenant: id }, options: { id, ...leapDay } })),
+            ),
           );
         return { ...started, subject, runs, outbox, save };
       }
@@ -129,7 +138,9 @@ function workEndToEnd(create: () => Database): void {
         await save(['edited']);
         expect(await store.transaction((tx) => outbox.cancel(tx, subject, 'cancelled'))).toBe(true);
         const events = JSON.parse((await runCommand(t.broker, 'outbox', 'list', '--json', ...flags)).out);
-        expect(events.map(({ id }) => id).sort()).toEqual(['cancelled', 'edited'].map((id) => `${id}@${dueAt.toISOString()}`));
+        expect(events.map(({ id }) => id).sort()).toEqual(
+          ['cancelled', 'edited'].map((id) => `${id}@${dueAt.toISOString()}`),
+        );
         expect(await outbox.getSchedule(subject, 'cancelled')).toBeUndefined();
         expect((await outbox.getSchedule(subject, 'edited'))!.nextDueAt.getTime()).toBeGreaterThan(Date.now());
       });
@@ -146,13 +157,19 @@ function workEndToEnd(create: () => Database): void {
         expect(await list('--limit', '2', '--cursor', '1')).toEqual([`${subject} b`, `${subject} c`]);
         expect(await list('--id', 'a')).toEqual([`${subject} a`, 'zone a']);
         expect([await list('--subject', 'zone'), await list('--service', 'other')]).toEqual([['zone a'], []]);
-        expect((await run('schedules', 'list', '--id', 'b')).out).toMatch(/ b +reports +0 0 29 2 \* \(UTC\) +\d{4}-02-29/);
+        expect((await run('schedules', 'list', '--id', 'b')).out).toMatch(
+          / b +reports +0 0 29 2 \* \(UTC\) +\d{4}-02-29/,
+        );
 
         const before = await outbox.getSchedule(subject, 'b');
         const { out } = await run('schedules', 'run', subject, '--id', 'b');
         await eventually(() => runs.length === 1, patient);
         const dueAt = runs[0].dueAt.toISOString();
-        expect([runs[0].id, runs[0].data, out]).toEqual([`b@${dueAt}`, { tenant: 'b' }, expect.stringContaining(dueAt)]);
+        expect([runs[0].id, runs[0].data, out]).toEqual([
+          `b@${dueAt}`,
+          { tenant: 'b' },
+          expect.stringContaining(dueAt),
+        ]);
         expect((await run('schedules', 'run', subject, '--id', 'd')).err).toContain('no outbox has the schedule');
 
         await eventually(async () => (await outbox.stats()).waiting === 0, patient);
@@ -176,7 +193,7 @@ function workEndToEnd(create: () => Database): void {
         const admin = new StanAdmin({ servers, clusterId, monitoring, stores, redact });
         cleanUpAfterTest(() => admin.close());
         const pages: unknown[] = [];
-        for (let cursor: string | undefined = '0'; cursor !== undefined; ) {
+        for (let cursor: string | undefined = '0'; cursor !== undefined;) {
           const page = await admin.schedules.list({ subject: 'report', limit: 2, cursor });
           pages.push(page.items.map(({ id }) => id));
           cursor = page.next;

@@ -27,7 +27,10 @@ export function checkStalledOutbox(snapshot: Snapshot): Observation[] {
     }));
 }
 
-export function checkOverdueSchedules({ overdueSchedules = [], databaseFlags = ['--database URL'] }: Snapshot): Observation[] {
+export function checkOverdueSchedules({
+  overdueSchedules = [],
+  databaseFlags = ['--database URL'],
+}: Snapshot): Observation[] {
   const advice =
     'check that an instance of release 3 or later is running and can reach the broker; if the service was renamed, move them ' +
     'as docs/reference/outbox.md#renaming-a-service describes';

@@ -2,7 +2,15 @@ import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
 import { decodeJson } from '../payload/codec.js';
-import { decodeHeaders, dueTimeField, encodeHeaders, findDueTime, isHeaderName, plainDueTimeField, readDueTime } from '../payload/headers.js';
+import {
+  decodeHeaders,
+  dueTimeField,
+  encodeHeaders,
+  findDueTime,
+  isHeaderName,
+  plainDueTimeField,
+  readDueTime,
+} from '../payload/headers.js';
 import { nsPerMs } from '../util/clock.js';
 
 /**

@@ -87,7 +87,8 @@ export const actions = {
   },
   'running/cancel': (admin, input, by) =>
     admin.running.cancel({ ...readParameters(input, { service: text, subject, sequence }, {}), by }),
-  'schedules/run': (admin, input) => admin.schedules.run(readParameters(input, { service: text, subject }, { id: text })),
+  'schedules/run': (admin, input) =>
+    admin.schedules.run(readParameters(input, { service: text, subject }, { id: text })),
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/discard': (admin, input) =>
     admin.outbox.discard(readParameters(input, { service: text, subject, id: text }, {})),

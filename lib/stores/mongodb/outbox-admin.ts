@@ -100,5 +100,8 @@ const deleteBatchSize = 500;
 
 function toMatch({ service, subject, id }: OutboxFilter): object {
   const given = Object.entries({ subject, id }).filter(([, value]) => value !== undefined);
-  return { service: { $not: scheduleServices, ...(service !== undefined && { $eq: service }) }, ...Object.fromEntries(given) };
+  return {
+    service: { $not: scheduleServices, ...(service !== undefined && { $eq: service }) },
+    ...Object.fromEntries(given),
+  };
 }

@@ -97,12 +97,16 @@ export class MongoOutboxRound<Session> implements OutboxRound {
       .toArray();
     if (due.length === 0) return 0;
     let bytes = 0;
-    const ids = due.filter((one, index) => (bytes += Number(one['bytes'])) <= maxFiredBytes || index === 0).map(({ _id }) => _id);
+    const ids = due
+      .filter((one, index) => (bytes += Number(one['bytes'])) <= maxFiredBytes || index === 0)
+      .map(({ _id }) => _id);
     return this.writeUnlocked(ids, async (batch, session) => {
       const found = await events.find({ _id: { $in: batch }, ...isDue }, { session, batchSize: limit + 1 }).toArray();
       const schedules = (found as unknown as OutboxDocument[]).sort((one, other) => one.addedAtMs - other.addedAtMs);
       const firings = await plan(schedules.map(toSchedule));
-      const fired = schedules.flatMap((schedule, index) => (firings[index] === undefined ? [] : { schedule, ...firings[index] }));
+      const fired = schedules.flatMap((schedule, index) =>
+        firings[index] === undefined ? [] : { schedule, ...firings[index] },
+      );
       const updates = fired.map(({ schedule: { _id }, occurrence, nextMs }) => ({
         updateOne: { filter: { _id }, update: { $set: { dueAtMs: nextMs, ...(occurrence && { addedAtMs: nextMs }) } } },
       }));

@@ -86,7 +86,11 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return (await events.find(filter, { session }).toArray()) as unknown as OutboxDocument[];
   }
 
-  async writeDocuments(tx: Session, service: string, added: readonly NewOutboxEvent[]): Promise<TransactionHandle | undefined> {
+  async writeDocuments(
+    tx: Session,
+    service: string,
+    added: readonly NewOutboxEvent[],
+  ): Promise<TransactionHandle | undefined> {
     const transaction = this.identify(tx);
     // If the transaction ends meanwhile, the driver would write outside of it, or in the session's next one.
     const getSession = (): MongoSession => assertInTransaction(tx, transaction, added[0]?.subject ?? '');

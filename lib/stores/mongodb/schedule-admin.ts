@@ -33,7 +33,11 @@ export class MongoScheduleAdmin implements ScheduleAdmin {
   }
 
   async listIds(filter: ScheduleFilter, limit: number): Promise<string[]> {
-    const found = await this.aggregate([{ $match: toMatch(filter) }, { $limit: limit }, { $project: { _id: 0, id: 1 } }]);
+    const found = await this.aggregate([
+      { $match: toMatch(filter) },
+      { $limit: limit },
+      { $project: { _id: 0, id: 1 } },
+    ]);
     return found.map(({ id }) => String(id));
   }
 

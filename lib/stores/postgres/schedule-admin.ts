@@ -23,7 +23,10 @@ export class PostgresScheduleAdmin implements ScheduleAdmin {
   }
 
   async count(filter: ScheduleFilter): Promise<number> {
-    const [row = {}] = await this.query(`SELECT count(*) AS total FROM ${this.table} WHERE ${matches}`, toValues(filter));
+    const [row = {}] = await this.query(
+      `SELECT count(*) AS total FROM ${this.table} WHERE ${matches}`,
+      toValues(filter),
+    );
     return Number(getCells(row)[0]);
   }
 

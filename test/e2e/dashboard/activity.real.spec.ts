@@ -163,7 +163,11 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
       options: { service: 'digests', store, outbox: true },
       controllers: [listenerFor('digest.due', {}, (data) => handled.push(data))],
     });
-    const toEvent = (id: string, data: object) => ({ subject: 'digest.due', data, options: { id, cron: '0 9 29 2 *' } });
+    const toEvent = (id: string, data: object) => ({
+      subject: 'digest.due',
+      data,
+      options: { id, cron: '0 9 29 2 *' },
+    });
     const events = upTo(50).map((number) => toEvent(`tenant-${number}`, { plan: 'gold' }));
     events.push(toEvent(html, {}), toEvent('user-hunter22', { token: 'hunter22' }));
     await store.transaction((tx) => app.get(StanOutbox).addMany(tx, events));
@@ -180,7 +184,10 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await page.getByRole('dialog').getByRole('button', { name: 'Run', exact: true }).click();
     await eventually(() => expect(handled).toEqual([{ token: 'hunter22' }]), patient);
 
-    for (const [id, text] of [[html, /<img src=x/], ['user-hunter22', /No matching schedules/]] as const) {
+    for (const [id, text] of [
+      [html, /<img src=x/],
+      ['user-hunter22', /No matching schedules/],
+    ] as const) {
       await page.getByLabel('Schedule id').fill(id);
       await page.keyboard.press('Enter');
       await shows(page.getByRole('main'), text);

@@ -42,7 +42,9 @@ const outbox = app.get(StanOutbox);
 process.on('message', async (edits) => {
   for (const options of edits)
     await store.transaction((tx) =>
-      options.cron === undefined ? outbox.cancel(tx, 'report.due', options.id) : outbox.add(tx, 'report.due', {}, options),
+      options.cron === undefined
+        ? outbox.cancel(tx, 'report.due', options.id)
+        : outbox.add(tx, 'report.due', {}, options),
     );
   process.send('saved');
 });

@@ -89,7 +89,8 @@ describe('a schedule in the outbox', () => {
     expect(listTimes('berlin')).toEqual([...at('08:00', ...weekdays), ...at('07:00', 29, 30, 31)]);
     expect(listTimes('gap')).toEqual([...at('07:30', ...range(1, 13)), '14T07:00', ...at('06:30', ...range(15, 31))]);
     expect(listTimes('nuuk')).toEqual([...at('01:30', 7, 14, 21), '28T01:00']);
-    for (const { id, data, dueAt, nowMs } of runs) expect([id, nowMs]).toEqual([`${data}@${dueAt}`, Date.parse(dueAt!)]);
+    for (const { id, data, dueAt, nowMs } of runs)
+      expect([id, nowMs]).toEqual([`${data}@${dueAt}`, Date.parse(dueAt!)]);
     expect(await outbox.stats()).toEqual({ waiting: 0, refused: 0, later: 0, oldestMs: 0 });
   });
 
@@ -198,7 +199,11 @@ describe('a schedule in the outbox', () => {
   it('is rejected by a store without schedules, which still cancels delayed events', async () => {
     class PlainStore extends MemoryEventStore {
       override openOutbox(service: string, onCommit: () => void): OutboxStore<never> {
-        return Object.assign(super.openOutbox(service, onCommit), { schedules: undefined, fireSchedules: undefined, stats: async () => ({ waiting: 0, refused: 0, later: 0, oldestMs: 0 }) });
+        return Object.assign(super.openOutbox(service, onCommit), {
+          schedules: undefined,
+          fireSchedules: undefined,
+          stats: async () => ({ waiting: 0, refused: 0, later: 0, oldestMs: 0 }),
+        });
       }
     }
     const { add, cancel } = await start({ store: new PlainStore() });
@@ -233,12 +238,18 @@ describe('StanContext.getDueAt()', () => {
     (fields) => {
       const message = { subject: 'a', sequence: 1, timestampNs: 1, data: Buffer.from('1') };
       const info = { handler: 'h', service: 's', clientId: 'c', deliveries: 1, error: new Error('failed') };
-      const deadLetter = createDeadLetter({ ...message, headerText: `stan-headers/1?${fields}` } as never, info as never);
+      const deadLetter = createDeadLetter(
+        { ...message, headerText: `stan-headers/1?${fields}` } as never,
+        info as never,
+      );
       expect(findDueTime(originalHeaderText(deadLetter))).toBe(86_400_000);
     },
   );
 
   it('is set by createStanContext()', () => {
-    expect([createStanContext({ dueAt: new Date(5) }).getDueAt(), createStanContext().getDueAt()]).toEqual([new Date(5), undefined]);
+    expect([createStanContext({ dueAt: new Date(5) }).getDueAt(), createStanContext().getDueAt()]).toEqual([
+      new Date(5),
+      undefined,
+    ]);
   });
 });

@@ -8,6 +8,7 @@ import type { StanTestHarnessOptions } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { BillingModule } from '../../../examples/billing/billing.module.js';
 import { Accounts, PaymentProvider } from '../../../examples/billing/stand-ins.js';
+import { Statements } from '../../../examples/billing/statements.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { latch, quietFor } from '../../support/wait.js';
 
@@ -58,7 +59,16 @@ describe.each([
   it('do not stop the clock while they are paused, and fire again after a resume', async () => {
     const { harness, runs } = await startJob('* * * * * *');
     await harness.get(ServerStan).pause({ subject: 'jobs' });
+    for (const customer of ['customer-0', 'customer-11'])
+      await shared.store.transaction((tx) => harness.get(Statements).choose(tx, customer, '0 9 * * MON', 'UTC'));
+
     await harness.advance('30d');
+
+    // Four or five Mondays, and at most two before the suspension.
+    const countStatements = (customer: string) =>
+      harness.facts('emitted', 'statement.created').filter(({ data }) => data.customer === customer).length;
+    expect(countStatements('customer-0')).toBeOneOf([4, 5]);
+    expect(countStatements('customer-11')).toBeOneOf([1, 2]);
     await harness.get(ServerStan).resume({ subject: 'jobs' });
     await harness.advance('3s');
     expect(runs).toHaveLength(4);

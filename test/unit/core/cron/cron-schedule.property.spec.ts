@@ -55,11 +55,16 @@ describe('the due times of a CronSchedule', () => {
       const instants = [-3, -2, -1, 0, 1, 2, 3]
         .map((days) => change.toPlainDate().add({ days }))
         .filter(({ dayOfWeek }) => weekdays?.includes(dayOfWeek) ?? true)
-        .flatMap((date) => hours.flatMap((hour) => (minutes ?? [0, 20, 40]).map((minute) => date.toPlainDateTime({ hour, minute }))))
+        .flatMap((date) =>
+          hours.flatMap((hour) => (minutes ?? [0, 20, 40]).map((minute) => date.toPlainDateTime({ hour, minute }))),
+        )
         .flatMap((local) => findInstants(local, timeZone, minutes !== null));
       const expected = [...new Set(instants)].filter((ms) => ms > startMs && ms <= endMs).sort((a, b) => a - b);
 
-      const schedule = await parse(`${minutes?.join() ?? '*/20'} ${hours.join()} * * ${weekdays?.join() ?? '*'}`, timeZone);
+      const schedule = await parse(
+        `${minutes?.join() ?? '*/20'} ${hours.join()} * * ${weekdays?.join() ?? '*'}`,
+        timeZone,
+      );
       const found: number[] = [];
       for (let ms = schedule.next(startMs); ms <= endMs; ms = schedule.next(ms)) found.push(ms);
       expect(found).toEqual(expected);
