@@ -1,6 +1,7 @@
 /*
  * Subscription billing on two instances (see billing/billing.module.ts): a nightly run, a provider that allows five
- * requests a second, retries after an hour and a day, and a suspended account if all of them fail.
+ * requests a second, retries after an hour and a day, and a suspended account if all of them fail. A request to pay
+ * an overdue invoice fails with a typed error (see billing/payments.ts).
  */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,6 +11,7 @@ import { StanBroker } from 'nestjs-stan/broker';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { RateLimiterMemory } from 'rate-limiter-flexible';
 import { BillingModule } from './billing/billing.module.js';
+import { payments } from './billing/payments.js';
 import { Accounts, PaymentProvider } from './billing/stand-ins.js';
 import { Statements } from './billing/statements.js';
 
@@ -59,6 +61,14 @@ await broker.advance('1h');
 await report('an hour later', 11);
 await broker.advance('1d');
 await report('a day later', 13);
+
+for (const customer of ['ada', 'dan'])
+  try {
+    await first.get(ClientStan).sendAsync('overdue.pay', { customer });
+  } catch (error) {
+    if (!payments.isError(error, 'overdue.pay')) throw error;
+    console.log(`${customer} pays now: ${error.code === 'DECLINED' ? error.data.reason : 'nothing is overdue'}`);
+  }
 
 await first.close();
 await second.close();

@@ -4,6 +4,7 @@ import { Ctx, Payload } from '@nestjs/microservices';
 import { StanContext, StanCron, StanEventPattern, StanModule, StanOutbox, StanTransaction } from 'nestjs-stan';
 import type { StanCronEvent, StanServiceOptions } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
+import { Payments, payments } from './payments.js';
 import { Accounts, PaymentProvider } from './stand-ins.js';
 import type { Invoice } from './stand-ins.js';
 import { Statements } from './statements.js';
@@ -36,6 +37,7 @@ class Billing {
       await this.provider.charge(invoice);
     } catch (error) {
       if (!context.isLastAttempt()) throw error;
+      this.accounts.markOverdue(invoice);
       this.accounts.suspend(invoice.customer);
       await this.outbox.add(context.getTransaction(), 'account.suspended', { customer: invoice.customer });
       return;
@@ -44,13 +46,22 @@ class Billing {
   }
 }
 
-@Module({ controllers: [Statements, Billing] })
+@Module({ controllers: [Statements, Billing, Payments] })
 export class BillingModule {
   /** One instance of the service. All instances get the same store, limiter, accounts and provider. */
   static register({ accounts, provider, ...options }: BillingOptions): DynamicModule {
     return {
       module: BillingModule,
-      imports: [StanModule.forRoot({ service: 'billing', driver: jetstream(), outbox: true, ...options })],
+      imports: [
+        StanModule.forRoot({
+          service: 'billing',
+          driver: jetstream(),
+          outbox: true,
+          answerRequests: true,
+          requests: payments,
+          ...options,
+        }),
+      ],
       providers: [
         { provide: Accounts, useValue: accounts },
         { provide: PaymentProvider, useValue: provider },

@@ -11,6 +11,8 @@ const billingPeriodMs = 30 * 86_400_000;
 export class Accounts {
   readonly paid: Invoice[] = [];
   readonly suspended: string[] = [];
+  /** By customer. */
+  private readonly overdue = new Map<string, Invoice>();
 
   /** @param renewals - the date of each customer's next invoice */
   constructor(private readonly renewals: Map<string, Date>) {}
@@ -23,6 +25,15 @@ export class Accounts {
 
   markPaid(invoice: Invoice): void {
     this.paid.push(invoice);
+    this.overdue.delete(invoice.customer);
+  }
+
+  markOverdue(invoice: Invoice): void {
+    this.overdue.set(invoice.customer, invoice);
+  }
+
+  findOverdue(customer: string): Invoice | undefined {
+    return this.overdue.get(customer);
   }
 
   suspend(customer: string): void {
@@ -46,6 +57,15 @@ export class PaymentProvider {
   async charge(invoice: Invoice): Promise<void> {
     const earlier = this.requests.filter((request) => request.invoice.id === invoice.id).length;
     this.requests.push({ invoice, atMs: this.now() });
-    if (earlier < (this.failures[invoice.customer] ?? 0)) throw new Error(`the charge for ${invoice.id} was declined`);
+    if (earlier < (this.failures[invoice.customer] ?? 0)) throw new CardDeclinedError(invoice, 'insufficient funds');
+  }
+}
+
+export class CardDeclinedError extends Error {
+  constructor(
+    invoice: Invoice,
+    readonly reason: string,
+  ) {
+    super(`the charge for ${invoice.id} was declined`);
   }
 }

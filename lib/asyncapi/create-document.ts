@@ -85,6 +85,8 @@ export interface AsyncApiMessage {
   readonly contentType: 'application/json';
   readonly payload: JsonSchema | { readonly $ref: string };
   readonly 'x-schema-version': number;
+  /** Set if the message is a declared error of a request. */
+  readonly 'x-error-code'?: string;
 }
 
 /** A payload without a schema: it has only a compile-time type, or its handler has no contract. */
@@ -123,7 +125,11 @@ function hasClasses({ handlers, clients, requests }: AppMetadata): boolean {
     .flatMap(({ contract }) => contract ?? [])
     .flatMap((contract) => contract.subjects.flatMap((subject) => contract.getVersions(subject)))
     .map(({ schema }) => schema);
-  const ofRequests = requests.flatMap(({ rules: { schemas } }) => [schemas.request, schemas.reply]);
+  const ofRequests = requests.flatMap(({ rules: { schemas } }) => [
+    schemas.request,
+    schemas.reply,
+    ...Object.values(schemas.errors ?? {}),
+  ]);
   return [...ofEvents, ...ofRequests].some((schema) => isClass(schema) && !isStandardSchema(schema));
 }
 
@@ -174,7 +180,10 @@ class DocumentWriter {
       action,
       channel: this.channelRef(subject),
       messages: [this.addRequestMessage(channel, rules, 'request')],
-      reply: { channel: { $ref: `#/channels/${inbox}` }, messages: [this.addRequestMessage(inbox, rules, 'reply')] },
+      reply: {
+        channel: { $ref: `#/channels/${inbox}` },
+        messages: [this.addRequestMessage(inbox, rules, 'reply'), ...this.addErrorMessages(inbox, rules)],
+      },
       ...(action === 'receive' && { title: name }),
       ...(queueGroup !== undefined && { bindings: { nats: { queue: queueGroup } } }),
     };
@@ -211,17 +220,37 @@ class DocumentWriter {
     return this.addToChannel(channel, subject, this.addSchema(subject, wanted, schemas[part], undefined, part), 1);
   }
 
+  private addErrorMessages(channel: string, { subject, schemas }: RequestRules): { $ref: string }[] {
+    return Object.entries(sorted(Object.entries(schemas.errors ?? {}))).map(([code, schema]) => {
+      // Unlike `toId()`, this gives each code its own name.
+      const id = code.replaceAll(/\W/g, (character) => `-${character.charCodeAt(0).toString(16)}-`);
+      const wanted = `${this.getChannelId(subject)}.error.${id}`;
+      const { message, payload: data } = this.addSchema(subject, wanted, schema, undefined, `error ${code}`);
+      const properties = {
+        status: { const: 'error' },
+        message: { type: 'string' },
+        code: { const: code },
+        subject: { const: subject },
+        data,
+      };
+      const payload = { type: 'object', properties, required: Object.keys(properties) };
+      return this.addToChannel(channel, subject, { message, payload }, 1, code);
+    });
+  }
+
   private addToChannel(
     channel: string,
     subject: string,
     { message, payload }: NamedPayload,
     version: number,
+    errorCode?: string,
   ): { $ref: string } {
     this.messages.set(message, {
       name: subject,
       contentType: 'application/json',
       payload,
       'x-schema-version': version,
+      ...(errorCode !== undefined && { 'x-error-code': errorCode }),
     });
     this.channels.get(channel)?.messages.set(message, message);
     return { $ref: `#/channels/${channel}/messages/${message}` };

@@ -1,6 +1,7 @@
 import { MessagePattern } from '@nestjs/microservices';
 import type { Observable } from 'rxjs';
 
+import { DeclaredError } from '../core/errors/declared-error.js';
 import { listed } from '../core/errors/describe.js';
 import { InvalidOptionError } from '../core/errors/options.js';
 import { assertKnownOptions } from '../core/options/read-options.js';
@@ -19,8 +20,8 @@ import { getMethod, STAN_TRANSPORT } from './stan-event-pattern.js';
 /* eslint-disable @typescript-eslint/no-explicit-any, @typescript-eslint/no-invalid-void-type -- a map of any requests, and `void` for a part without a schema */
 
 /**
- * Declares the request and the reply of each subject, and validates both in the caller and in the service.
- * @param definitions - for each subject `{ request, reply }`: each a schema (zod, valibot, arktype …), a class with
+ * Declares the request, the reply and the errors of each subject, and validates them in the caller and in the service.
+ * @param definitions - for each subject `{ request, reply, errors: { CODE: data } }`: each a schema (zod, valibot, arktype …), a class with
  * class-validator decorators, or `payload<T>()` for a compile-time check only
  * @throws InvalidOptionError (STAN_INVALID_OPTION), owner `defineRequests`, for an invalid definition;
  * InvalidSubjectError (STAN_INVALID_SUBJECT) for an illegal subject or a wildcard
@@ -40,7 +41,8 @@ export function defineRequests<const Definitions extends Readonly<Record<string,
       request: ReceiverType<Definitions[Subject], 'request'>;
       reply: SenderType<Definitions[Subject], 'reply'>;
     };
-  }
+  },
+  { [Subject in keyof Definitions]: ErrorTypes<Definitions[Subject]> }
 > {
   const entries = isObject(definitions) ? Object.entries(definitions) : [];
   if (entries.length === 0)
@@ -58,13 +60,31 @@ type ReceiverType<Definition, Part extends RequestPart> = Part extends keyof Def
   ? OutputOf<Definition[Part]>
   : void;
 
+/** By code: the `data` that a handler gives, and the `data` that a caller gets. */
+type ErrorTypes<Definition> = Definition extends { readonly errors: infer Errors }
+  ? {
+      [Code in keyof Errors & (string | number) as `${Code}`]: {
+        thrown: InputOf<Errors[Code]>;
+        caught: OutputOf<Errors[Code]>;
+      };
+    }
+  : unknown;
+
+type ErrorData<Types, Side extends 'thrown' | 'caught'> = Types[Side & keyof Types];
+
+/** A union that `code` discriminates. */
+type CaughtError<Subject extends string, Errors, Code> = Code extends keyof Errors & string
+  ? DeclaredError<Subject, Code, ErrorData<Errors[Code], 'caught'>>
+  : never;
+
 /**
- * The request and the reply of each subject, checked at compile time and at run time. Created by {@link defineRequests}.
+ * The request, the reply and the errors of each subject, checked at compile time and at run time. Created by {@link defineRequests}.
  * @publicApi
  */
 export class RequestContract<
   TSent extends Record<string, any>,
   THandled extends Record<keyof TSent, any>,
+  TErrors extends Record<keyof TSent, any> = any,
 > implements StanRequestContract<TSent> {
   /** Type only, for {@link SentBy}. */
   declare readonly sent: TSent;
@@ -111,12 +131,42 @@ export class RequestContract<
   };
 
   /**
+   * Creates a declared error. Throw it anywhere below the handler of `subject`: it skips the exception filters, and its
+   * `data` is validated like a reply. In the handler of another subject it is an internal error. Can be destructured.
+   * @throws InvalidOptionError (STAN_INVALID_OPTION) for an unknown subject or code
+   */
+  readonly error = <Subject extends keyof TSent & string, Code extends keyof TErrors[Subject] & string>(
+    subject: Subject,
+    code: Code,
+    data: ErrorData<TErrors[Subject][Code], 'thrown'>,
+  ): DeclaredError<Subject, Code, ErrorData<TErrors[Subject][Code], 'thrown'>> => {
+    this.getRules(subject, 'error()').getErrorChecker(code);
+    return new DeclaredError(subject, code, data);
+  };
+
+  /**
+   * Whether `error` is the declared error of `subject` with this code, or without `code` any of them. A client gives such
+   * errors only if this contract is in its option `requests`. Can be destructured.
+   */
+  readonly isError = <
+    Subject extends keyof TSent & string,
+    Code extends keyof TErrors[Subject] & string = keyof TErrors[Subject] & string,
+  >(
+    error: unknown,
+    subject: Subject,
+    code?: Code,
+  ): error is CaughtError<Subject, TErrors[Subject], Code> => {
+    const rules = this.rules.get(subject);
+    return rules !== undefined && rules.declares(error) && (code === undefined || error.code === code);
+  };
+
+  /**
    * A contract with only these subjects: the requests that one caller sends.
    * @throws InvalidOptionError (STAN_INVALID_OPTION) for an unknown subject
    */
   pick<Subject extends keyof TSent & string>(
     ...subjects: readonly Subject[]
-  ): RequestContract<Pick<TSent, Subject>, Pick<THandled, Subject>> {
+  ): RequestContract<Pick<TSent, Subject>, Pick<THandled, Subject>, Pick<TErrors, Subject>> {
     return new RequestContract(subjects.map((subject) => this.getRules(subject, 'pick()')));
   }
 

@@ -121,8 +121,9 @@ async function loadModule(file: string, wanted: string | undefined): Promise<{ n
 
 async function check(older: string, newer: string, io: CliIo): Promise<number> {
   const changes = findBreakingChanges(await readDocument(older), await readDocument(newer));
-  for (const { subject, action, isReply, path, reason, isNotice } of changes) {
-    const where = `${action} "${subject}"${isReply === true ? ' (reply)' : ''}${path === '' ? '' : ` ${path}`}`;
+  for (const { subject, action, isReply, errorCode, path, reason, isNotice } of changes) {
+    const part = errorCode === undefined ? 'reply' : `error ${errorCode}`;
+    const where = `${action} "${subject}"${isReply === true ? ` (${part})` : ''}${path === '' ? '' : ` ${path}`}`;
     printMessage(io.stdout, `${isNotice ? 'notice' : 'breaking'}: ${where}: ${reason}`);
   }
   if (changes.length === 0) printLine(io.stdout, 'nothing breaks');

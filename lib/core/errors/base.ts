@@ -91,10 +91,11 @@ export type StanErrorCode =
  * Classes that must be recognized across copies of this package in one process (ESM and CommonJS, or two versions),
  * where `instanceof` fails.
  */
-type Brand = 'StanContext' | 'NonRetriableException' | 'RetryLaterException' | 'StanRecord';
+type Brand = 'DeclaredError' | 'StanContext' | 'NonRetriableException' | 'RetryLaterException' | 'StanRecord';
 
 /** Cached, because every publish checks a brand. */
 const keys: Readonly<Record<Brand, symbol>> = {
+  DeclaredError: Symbol.for('nestjs-stan.is.DeclaredError'),
   StanContext: Symbol.for('nestjs-stan.is.StanContext'),
   NonRetriableException: Symbol.for('nestjs-stan.is.NonRetriableException'),
   RetryLaterException: Symbol.for('nestjs-stan.is.RetryLaterException'),

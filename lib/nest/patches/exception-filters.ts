@@ -12,6 +12,7 @@ import { patchMethod } from './patch-method.js';
 import { setPendingError } from './pending-error.js';
 import {
   internalErrorMessage,
+  isDeclaredFor,
   isPublicException,
   isRequestContext,
   isRpcException,
@@ -37,7 +38,7 @@ export function patchBaseExceptionFilter(prototype: object): void {
     (original) =>
       function (exception, host, ...rest) {
         const context = host.getArgByIndex<unknown>(1);
-        if (isStanContext(context)) return failWith(exception);
+        if (isStanContext(context) || isDeclaredFor(context, exception)) return failWith(exception);
         if (isRequestContext(context) && !isPublicException(exception)) {
           recordException(context, exception);
           const isOverridden =
@@ -59,7 +60,7 @@ const unknownErrorMethod: keyof BaseRpcExceptionFilter = 'handleUnknownError';
 /**
  * Fails the event unless one of the app's exception filters returns an observable, which `PendingError` then judges. Fails a
  * request if the filter gives no reply. Each failure becomes an observable that errors, which is the one result that every
- * version of Nest passes on unchanged.
+ * version of Nest passes on unchanged. A request's declared error skips the filters, which may be written for HTTP.
  * @param context - the ExceptionFiltersContext of a microservice that runs on this transport
  */
 export function patchExceptionFilters(context: object | undefined): boolean {
@@ -81,6 +82,7 @@ function passFailures(handle: Handle): Handle {
   return function (exception, host, ...rest) {
     // The filter may convert the error to a string, which does not say whether a retry can succeed.
     const context = (host as Partial<ArgumentsHost>).getArgByIndex?.<unknown>(1);
+    if (isDeclaredFor(context, exception)) return failWith(exception);
     const filtered = { error: exception, hasFilterFailed: false, isCatchAll: reachesCatchAll(this, exception) };
     if (isStanContext(context)) {
       (context.getArgByIndex(0) as HandlerDelivery).failedWith(exception);

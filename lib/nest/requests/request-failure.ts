@@ -1,4 +1,5 @@
 import { describeCauses } from '../../core/errors/cause-chain.js';
+import { isDeclaredError } from '../../core/errors/declared-error.js';
 import { describeError, isError } from '../../core/errors/describe.js';
 import { printable, printableStack } from '../../core/errors/printable.js';
 import { InvalidRequestError, NoReplyError, NoRespondersError, ServiceError } from '../../core/errors/requests.js';
@@ -10,21 +11,27 @@ import { isInternalErrorReply, isRpcException } from '../patches/request-excepti
 
 /**
  * Why a request has failed in the service.
+ * - `declared`: the caller got an error of the handler's contract.
  * - `rejected`: the caller got the reason, such as an `RpcException`.
  * - `interrupted`: the caller got the error that the service had stopped or lost its connection.
  * - `internal`: the caller got "Internal server error", or the issues of an invalid reply.
  */
 export interface RequestFailure {
-  readonly kind: 'rejected' | 'interrupted' | 'internal';
+  readonly kind: 'declared' | 'rejected' | 'interrupted' | 'internal';
   readonly error: unknown;
   /** The errors that exception filters made of `error`, oldest first. */
   readonly replacements?: readonly unknown[];
 }
 
+/** Whether the service has worked as intended. */
+export function isRejection({ kind }: RequestFailure): boolean {
+  return kind === 'declared' || kind === 'rejected';
+}
+
 /** Logs a failure, unless the caller's error explains it. */
 export function logRequestFailure(log: SafeLogger, handler: string, subject: string, failure: RequestFailure): void {
   const { kind, replacements = [] } = failure;
-  if (kind === 'rejected' || kind === 'interrupted') return;
+  if (kind !== 'internal') return;
   const error = unwrap(failure.error);
   const reason = [error, ...replacements].map(explain).join('; then an exception filter failed with ');
   const advice = describeOrigin(error);
@@ -42,7 +49,7 @@ export function logRequestFailure(log: SafeLogger, handler: string, subject: str
 export function classifyRequestError(error: unknown): RequestOutcome {
   if (error instanceof NoRespondersError) return 'no_responders';
   if (error instanceof NoReplyError) return 'no_reply';
-  if (error instanceof InvalidRequestError) return 'rejected';
+  if (error instanceof InvalidRequestError || isDeclaredError(error)) return 'rejected';
   if (error instanceof ServiceError) return error.serviceCode.startsWith('5') ? 'failed' : 'rejected';
   return isError(error) || isInternalErrorReply(error) ? 'failed' : 'rejected';
 }
@@ -64,6 +71,8 @@ export function withSubject(subject: string, err: unknown): unknown {
 
 /** Another service's error was meant for this handler, so it reaches the next caller only if the handler decides so. */
 function describeOrigin(error: unknown): string {
+  if (isDeclaredError(error))
+    return "; the handler's contract does not declare this error for its subject: catch it, and throw one that it declares";
   const subject = isObject(error) ? failedReplies.get(error) : undefined;
   if (subject === undefined) return '';
   return `; this is the reply to its own request to "${printable(subject)}": to pass it on, throw new RpcException(error)`;

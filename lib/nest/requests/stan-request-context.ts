@@ -1,7 +1,8 @@
 import { NatsContext } from '@nestjs/microservices';
 
 import type { CoreHeaders } from '../../core/driver/core-nats.js';
-import { exceptionsKey } from '../patches/request-exceptions.js';
+import type { RequestRules } from '../../core/payload/request-rules.js';
+import { exceptionsKey, rulesKey } from '../patches/request-exceptions.js';
 import { toHeaderMap } from './request-headers.js';
 
 /**
@@ -11,6 +12,8 @@ import { toHeaderMap } from './request-headers.js';
 export class StanRequestContext extends NatsContext {
   /** @internal */
   [exceptionsKey]: Set<unknown> | undefined = undefined;
+  /** @internal */
+  declare [rulesKey]?: RequestRules | undefined;
 
   /** The first value of a header, or `undefined`. The name is case-insensitive. */
   getHeader(name: string): string | undefined {

@@ -20,6 +20,7 @@ import type {
   TracerProvider,
 } from '@opentelemetry/api';
 
+import { isDeclaredError } from '../../core/errors/declared-error.js';
 import { describeError } from '../../core/errors/describe.js';
 import type {
   HandleAttributes,
@@ -115,8 +116,11 @@ export class EventTracing implements StanTelemetry {
     if (isClient) this.propagator.inject(own, headers, headerAdder);
     return onSettled(
       () => context.with(own, run),
-      (error) => {
-        recordFailure(span, error);
+      (failure) => {
+        // In a service, a declared error gets here only if it is another subject's, which is a failure.
+        if (isClient && isDeclaredError(failure?.error))
+          span.setAttribute('messaging.nats.error_code', failure.error.code);
+        else recordFailure(span, failure);
         span.end();
       },
     );

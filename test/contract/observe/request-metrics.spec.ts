@@ -1,11 +1,12 @@
 // @module-tag slow
 import { RpcException } from '@nestjs/microservices';
+import { defineRequests, payload } from 'nestjs-stan';
 import { firstValueFrom, NEVER, timeout } from 'rxjs';
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';
 import { createMetrics } from '../../support/exported-metrics.js';
 import { fresh } from '../../support/fresh.js';
-import { startResponder } from '../../support/requests.js';
+import { createResponder, startResponder } from '../../support/requests.js';
 import { eventually } from '../../support/wait.js';
 
 contract('metrics of requests, in Prometheus and OpenTelemetry', (t) => {
@@ -46,6 +47,22 @@ contract('metrics of requests, in Prometheus and OpenTelemetry', (t) => {
     const timed = [`client ${subject} 6`, `client ${unserved} 1`, `server ${pattern} 4`];
     expect(toLines(await readPrometheus('stan_request_duration_seconds'))).toEqual(timed);
     expect(toLines(await readOpenTelemetry('stan.request.duration'))).toEqual(timed);
+  });
+
+  it('count a declared error as rejected on both sides', async () => {
+    const { measure, readPrometheus } = createMetrics();
+    const subject = fresh('charge');
+    const requests = defineRequests({ [subject]: { errors: { DECLINED: payload<null>() } } });
+    const respond = () => Promise.reject(requests.error(subject, 'DECLINED', null));
+    const controllers = [createResponder(subject, respond, { contract: requests })];
+    const { server } = await t.app({ controllers, server: { answerRequests: true } });
+    const client = await t.client({ requests });
+    measure({ server, client });
+    await expect(client.sendAsync(subject)).rejects.toMatchObject({ code: 'DECLINED' });
+
+    const series = await readPrometheus('stan_requests_total');
+    const counted = series.filter(({ value }) => value > 0).map(({ role, outcome }) => `${role} ${outcome}`);
+    expect(counted.sort()).toEqual(['client rejected', 'server rejected']);
   });
 
   it('label subjects beyond the first 200 as "other"', async () => {

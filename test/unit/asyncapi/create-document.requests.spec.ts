@@ -110,3 +110,32 @@ describe('breaking changes of requests', () => {
     ]);
   });
 });
+
+describe('declared errors in an AsyncAPI document', () => {
+  const errors = { NOT_FOUND: z.object({}), DECLINED: z.object({ reason: z.string() }) };
+
+  it('are further messages of the reply, each with its own name', async () => {
+    const { document, open } = await describeBoth({ errors: { 'a b': Query, 'a/b': Query, OPEN: payload<number>() } });
+    expect(validateAsyncApi(document), JSON.stringify(validateAsyncApi.errors)).toBe(true);
+    const refs = document.operations['send.default.price.get'].reply.messages.map(({ $ref }) => $ref);
+    const read = (path: string) => refs.map((ref) => resolvePointer(document, `${ref}/${path}`));
+    expect(read('x-error-code')).toEqual([undefined, 'OPEN', 'a b', 'a/b']);
+    expect(read('payload/properties/code/const')).toEqual(read('x-error-code'));
+    expect(read('payload/properties/data/required')).toEqual([undefined, undefined, ['seat'], ['seat']]);
+    expect(open[0]?.reason).toBe('its error OPEN has only a compile-time type');
+  });
+
+  it.each([
+    ['nothing changes', errors, []],
+    ['a code is added', { ...errors, LOCKED: z.object({}) }, ['notice receive LOCKED ']],
+    ['a code is removed', { DECLINED: errors.DECLINED }, ['breaking receive NOT_FOUND ', 'notice send NOT_FOUND ']],
+    ['data loses a field', { ...errors, DECLINED: z.object({}) }, ['breaking receive DECLINED data.reason']],
+    ['data gains a field', { ...errors, NOT_FOUND: z.object({ id: z.string() }) }, ['breaking send NOT_FOUND data.id']],
+  ])('are compared by code if %s, also beside a reply without a schema', async (_, changed, expected) => {
+    const [older, newer] = [await describeBoth({ errors }), await describeBoth({ errors: changed })];
+    const lines = findBreakingChanges(older.document, newer.document).map(
+      ({ isNotice, action, errorCode, path }) => `${isNotice ? 'notice' : 'breaking'} ${action} ${errorCode} ${path}`,
+    );
+    expect(lines).toEqual(expected);
+  });
+});

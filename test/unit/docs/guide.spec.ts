@@ -405,6 +405,19 @@ describePages('docs/guide', {
       expect(await checkout.getPrice('A1')).toEqual({ cents: 4_500 });
       await expect(checkout.getPrice('Z9')).rejects.toMatchObject({ status: 'error', message: 'unknown seat' });
     });
+
+    it.each(['stan', 'jetstream'])('tells the replies of a union and a declared error apart on %s', async (broker) => {
+      const code = blocks().find((block) => block.includes('billing.isError'));
+      const { BillingModule, CheckoutModule, Checkout } = await importCode(code);
+      const harness = await startModule(BillingModule, { broker });
+      const checkout = (await harness.addApp({ module: CheckoutModule })).get(Checkout);
+
+      expect(await Promise.all([100, 10_000, 200_000].map((cents) => checkout.pay(cents)))).toEqual([
+        'Receipt R-1',
+        'Confirm at /confirm/1',
+        'Declined: over the limit',
+      ]);
+    });
   },
 
   'typed-events.md': ({ blocks }) => {

@@ -2,11 +2,12 @@
 import { Controller, Module } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import type { StanCronEvent } from 'nestjs-stan';
-import { ServerStan, StanCron, StanModule } from 'nestjs-stan';
+import { ClientStan, ServerStan, StanCron, StanModule } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
 import type { StanTestHarnessOptions } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { BillingModule } from '../../../examples/billing/billing.module.js';
+import { payments } from '../../../examples/billing/payments.js';
 import { Accounts, PaymentProvider } from '../../../examples/billing/stand-ins.js';
 import { Statements } from '../../../examples/billing/statements.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -159,6 +160,23 @@ describe('a schedule that cannot work in a harness on STAN', () => {
 });
 
 describe('the billing example', () => {
+  it('tells a declined card from a customer without an overdue invoice', async () => {
+    const accounts = new Accounts(new Map());
+    accounts.markOverdue({ id: 'ada-1', customer: 'ada' });
+    const provider = new PaymentProvider({ ada: 1 });
+    const rateLimiters = { provider: { consume: () => Promise.resolve() } };
+    const module = BillingModule.register({ accounts, provider, rateLimiters, store: new MemoryEventStore() });
+    const harness = await StanTestHarness.start({ broker: 'jetstream', module });
+    cleanUpAfterTest(() => harness.close());
+    const pay = () =>
+      harness
+        .get(ClientStan)
+        .sendAsync('overdue.pay', { customer: 'ada' })
+        .catch((error: unknown) => (payments.isError(error, 'overdue.pay') ? error.code : error));
+
+    expect([await pay(), await pay(), await pay()]).toEqual(['DECLINED', { invoiceId: 'ada-1' }, 'NOT_FOUND']);
+  });
+
   it('bills a month on two instances, retries after an hour and a day, and suspends an account that never pays', async () => {
     const customers = Array.from({ length: 28 }, (_, index) => `customer-${index}`);
     const accounts = new Accounts(new Map(customers.map((name, day) => [name, new Date(Date.now() + day * dayMs)])));

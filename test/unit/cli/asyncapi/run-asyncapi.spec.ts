@@ -113,6 +113,19 @@ describe('nestjs-stan asyncapi check', () => {
     expect(found).toMatchObject({ code: 1, out: 'breaking: receive "ticket:created" seat: is now required\n' });
   });
 
+  it('names the declared error that has changed', async () => {
+    const withError = (code: string) => {
+      const channels = { ...document.channels, inbox: { messages: { error: { 'x-error-code': code } } } };
+      const reply = { channel: { $ref: '#/channels/inbox' } };
+      const operations = { charge: { ...document.operations.send, action: 'receive', reply } };
+      return fileWith(JSON.stringify({ ...document, channels, operations }));
+    };
+    const { code, out } = await run('check', withError('NOT_FOUND'), withError('MISSING'));
+    expect(code).toBe(1);
+    expect(out).toContain('breaking: receive "ticket.created" (error NOT_FOUND): is no longer sent\n');
+    expect(out).toContain('notice: receive "ticket.created" (error MISSING): is new');
+  });
+
   it.each<[string, string | Buffer]>([
     ['JSON', json],
     ['JSON with a byte order mark', `\uFEFF${json}`],
