@@ -34,7 +34,7 @@ it('in a cluster of two, a publish to a new stream times out with the option rep
   );
   const { streams } = await connectOperator(nodes);
   await eventually(() => streams.add({ name: 'probe', num_replicas: 2 }), { timeoutMs: 60_000 });
-  const client = await startStanClient(toBroker(nodes), { publishTimeoutMs: 1_000, ackTimeoutMs: 500 });
+  const client = await startStanClient(toBroker(nodes, {}), { publishTimeoutMs: 1_000, ackTimeoutMs: 500 });
   // On a busy machine, a publish may expire before the server has replied to its lookup.
   await eventually(() =>
     expect(client.emitAsync('shipped', {})).rejects.toMatchObject({
