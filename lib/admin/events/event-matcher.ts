@@ -45,7 +45,7 @@ export class EventMatcher {
     if (this.header === undefined) return false;
     const [name, value] = this.header;
     const stored = decodeHeaders(headerText).get(name);
-    // Most events do not match, which shows without redacting their payloads.
+    // Compare the stored value first, which needs no redaction of the payload.
     if (stored !== value && !(stored !== undefined && isKeyAlias(value))) return false;
     return this.view.headers(headerText, this.view.mask(data, headerText))[name] === value;
   }

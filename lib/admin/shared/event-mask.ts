@@ -18,9 +18,9 @@ export class EventMask {
     private readonly isStrict = redact?.isStrict === true,
   ) {}
 
-  /** For an id, or a field of the event. */
-  text(text: string): string {
-    return this.values?.replace(text) ?? text;
+  /** For an id or a header. The option `redact` may return `undefined` for a header that the event lacks. */
+  text<Text extends string | undefined>(text: Text): Text | string {
+    return text === undefined ? text : (this.values?.replace(text) ?? text);
   }
 
   /** For a message, a stack or a cause. */

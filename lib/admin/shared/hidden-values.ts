@@ -6,7 +6,7 @@ import { redacted } from './secret-values.js';
 export class HiddenValues {
   /** In lower case, by their first `prefixLength` characters. */
   private readonly byPrefix = new Map<string, Set<string>>();
-  /** Lets a search skip most positions. */
+  /** The first `minLength` characters of each value, for a quick test at each position. */
   private readonly starts = new Set<string>();
 
   /** Adds whatever `stored` has and `shown` lacks. Both are JSON, or else plain text. */

@@ -85,7 +85,7 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason('the values that 
     const database = ['--database', postgres.url, '--schema', schema];
     const dashboard = await startDashboardCommand(broker, ['--allow-writes', ...database, ...flags.split(' ')]);
     const get = (path: string) => call(dashboard, `api/${path}`);
-    // Each `limit` is a query of its own, which no cached response answers.
+    // Each `limit` is a separate query, which bypasses the cache.
     let limit = 0;
     for (const path of ['parked', 'retries', 'running'])
       await eventually(async () => (await get(`${path}?limit=${(limit++ % 200) + 1}`)).body.items.length > 0, patient);

@@ -209,7 +209,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         await replayShown(page);
         await shows(
           page.locator('.notice'),
-          /letter\. 1 acked without a run \(its version was already applied or skipped/,
+          /dead letter\. 1 acked without a run \(its version was already applied or skipped/,
         );
         await page.goto(`${dashboard.url}#/find?subject=room.changed&sequence=1`);
         await shows(page.getByRole('main'), /rooms Acked .*acked without a run: its version/);

@@ -47,6 +47,12 @@ describe('the mask of an event', () => {
     ]);
   });
 
+  it('accepts a hook that picks a header which the event lacks', () => {
+    const picking = new EventView({ payload: (data) => data, headers: ({ id }) => ({ id }) }, Infinity);
+    const headers = { tenant: 'acme' };
+    expect(picking.headers(headers, picking.mask(toBytes({}), headers))).toEqual({});
+  });
+
   it('changes nothing without the option redact', () => {
     const mask = new EventView(undefined, Infinity).mask();
     expect([mask.key('ann'), mask.error('params: a')]).toEqual(['ann', 'params: a']);
