@@ -68,7 +68,7 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
 
   it('describes a group and pages through it, but ignores a cursor that was not made for it', async () => {
     const { card, server, go, listQueries } = await openList('cursor=3', { items: [item(9), item(8)], next: '8' });
-    await shows(card, /^Error: boom Mail.send on paid .*first at .*Event id .*Newest 2 of 5 Older Payload of 9/i);
+    await shows(card, /^Error: boom Mail.send on paid .*first at .*Event id .*Newest 2 of 5 Older Dead letter 9 /i);
     expect((await listQueries('dead-letters'))[0]).toBe('service=mail&queue=dead&group=g&limit=8');
     // The pointer keeps a poll from removing the link.
     await card.getByRole('link', { name: 'Older' }).hover();
