@@ -1,3 +1,4 @@
+import { Transform } from 'class-transformer';
 import { IsInt, IsString, Length, Matches, Min } from 'class-validator';
 import { Omittable, Price, Uuid } from '../service/validate-requests.js';
 
@@ -11,6 +12,7 @@ export class CreateTicket {
   @Uuid()
   readonly id?: string;
 
+  @Transform(({ value }: { value: unknown }) => (typeof value === 'string' ? value.trim() : value))
   @IsString()
   @Length(1, 80, { message: 'give the ticket a title of 1 to 80 characters' })
   @Matches(storableText, { message: 'title must not have a NUL or half of a character in it' })

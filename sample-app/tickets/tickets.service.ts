@@ -70,7 +70,7 @@ export class TicketsService {
   private async tryReprice(id: string, price: number, version: number | undefined): Promise<Ticket | undefined> {
     return this.database.transaction(async (transaction) => {
       const ticket = await this.existing(transaction, id);
-      if (ticket.orderId !== null) throw new ConflictException(`ticket ${id} is reserved; its price stands`);
+      if (ticket.orderId !== null) throw new ConflictException(`ticket ${id} is reserved or sold; its price stands`);
       if (version !== undefined && ticket.version !== version) return undefined;
       return this.change(transaction, { ...ticket, price }).catch(undefinedWhenOutdated);
     });

@@ -1,10 +1,10 @@
 /* global document */
+import { act, setAvailable } from './actions.js';
 import { ask } from './api.js';
+import { cloneTemplate, drawList } from './lists.js';
 import { createBadge, labels } from './outcomes.js';
-import { nameOf } from './tables.js';
+import { nameOf } from './shop.js';
 
-const outcomes = Object.keys(labels);
-const counts = Object.fromEntries(outcomes.map((outcome) => [outcome, 0]));
 const keptPerLane = 80;
 
 /** Draws one lane per instance, with its state and its switches. */
@@ -12,27 +12,12 @@ export function drawInstances(instances) {
   const lanes = document.getElementById('lanes');
   // A row per service, as long as they fit.
   lanes.style.setProperty('--lanes', String(Math.min(3, Math.max(2, instances.length / 2))));
-  for (const instance of instances) {
-    const lane = laneOf(instance.name) ?? lanes.appendChild(newLane(instance.name));
-    lane.className = `lane ${instance.state}`;
-    lane.querySelector('[data-dot]').className = `dot ${instance.state}`;
-    lane.querySelector('[data-note]').textContent = describe(instance);
-    press(lane, 'slow', instance.faults.slowMs > 0);
-    press(lane, 'poison', instance.faults.poison);
-    press(lane, 'twice', instance.faults.twice);
-    press(
-      lane,
-      'fail',
-      instance.faults.failNext > 0,
-      instance.faults.failNext > 0 ? `Fail ${instance.faults.failNext}` : 'Fail 3',
-    );
-    for (const button of lane.querySelectorAll('.faults button')) button.disabled = instance.state !== 'running';
-  }
+  const items = instances.map((instance) => ({ ...instance, id: instance.name }));
+  drawList(lanes, items, newLane, fillLane);
 }
 
 /** Adds an event to the lane of its instance; a later outcome of the same delivery joins the earlier one. */
 export function addEntry(entry) {
-  count(entry);
   const lane = laneOf(entry.instance);
   if (!lane) return;
   const feed = lane.querySelector('[data-feed]');
@@ -49,17 +34,39 @@ export function addEntry(entry) {
 /** Forgets all events, because the server is about to send the latest ones again. */
 export function clearLanes() {
   for (const feed of document.querySelectorAll('[data-feed]')) feed.replaceChildren();
-  for (const outcome of outcomes) counts[outcome] = 0;
-  drawTotals();
+  for (const note of document.querySelectorAll('[data-quiet]')) note.hidden = false;
 }
 
-function newLane(name) {
-  const lane = document.getElementById('lane').content.firstElementChild.cloneNode(true);
+export function drawTotals(totals) {
+  document.getElementById('totals').replaceChildren(
+    ...Object.entries(labels).map(([outcome, label]) => {
+      const pair = document.createElement('div');
+      const [term, value] = [document.createElement('dt'), document.createElement('dd')];
+      term.textContent = label;
+      value.textContent = String(totals[outcome]);
+      pair.append(term, value);
+      return pair;
+    }),
+  );
+}
+
+/** An event is often shown before its ticket has been read. */
+export function drawTitles() {
+  for (const place of document.querySelectorAll('[data-about]')) {
+    const title = nameOf(place.dataset.about);
+    if (place.textContent !== title) place.textContent = title;
+  }
+}
+
+function newLane({ name, service }) {
+  const lane = cloneTemplate('lane');
   lane.dataset.instance = name;
   lane.querySelector('[data-name]').textContent = name;
   lane.querySelector('.faults').setAttribute('aria-label', `Faults of ${name}`);
   const on = (button, action) =>
-    lane.querySelector(`[data-${button}]`).addEventListener('click', (event) => void action(event.target));
+    lane.querySelector(`[data-${button}]`).addEventListener('click', ({ target }) => {
+      void act(target, { what: `inject a fault into ${name}`, service }, () => action(target));
+    });
   const setFaults = (faults) => ask('PATCH', `instances/${name}/faults`, faults);
   on('kill', () => ask('POST', `instances/${name}/kill`));
   on('slow', (button) => setFaults({ slowMs: isPressed(button) ? 0 : 2000 }));
@@ -67,6 +74,18 @@ function newLane(name) {
   on('poison', (button) => setFaults({ poison: !isPressed(button) }));
   on('twice', (button) => setFaults({ twice: !isPressed(button) }));
   return lane;
+}
+
+function fillLane(lane, instance) {
+  const { state, faults } = instance;
+  lane.className = `lane ${state}`;
+  lane.querySelector('[data-dot]').className = `dot ${state}`;
+  lane.querySelector('[data-note]').textContent = describe(instance);
+  press(lane, 'slow', faults.slowMs > 0);
+  press(lane, 'poison', faults.poison);
+  press(lane, 'twice', faults.twice);
+  press(lane, 'fail', faults.failNext > 0, `Fail ${faults.failNext || 3}`);
+  for (const button of lane.querySelectorAll('.faults button')) setAvailable(button, state === 'running');
 }
 
 function newLine(key, { at, subject, sequence, id, version, reason }) {
@@ -114,25 +133,6 @@ function addBadge(trail, { outcome, redeliveries = 0, reason }) {
     trail.append(createBadge(outcome));
   }
   if (reason) trail.lastElementChild.title = reason;
-}
-
-function count({ outcome, redeliveries = 0 }) {
-  counts[outcome] += 1;
-  if (redeliveries > 0) counts.redelivered += 1;
-  drawTotals();
-}
-
-function drawTotals() {
-  document.getElementById('totals').replaceChildren(
-    ...outcomes.map((outcome) => {
-      const pair = document.createElement('div');
-      const [term, value] = [document.createElement('dt'), document.createElement('dd')];
-      term.textContent = labels[outcome];
-      value.textContent = String(counts[outcome]);
-      pair.append(term, value);
-      return pair;
-    }),
-  );
 }
 
 function laneOf(name) {

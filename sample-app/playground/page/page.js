@@ -1,8 +1,13 @@
-/* global document, window, EventSource, localStorage, matchMedia */
-import { ask, read, showProblem } from './api.js';
-import { addEntry, clearLanes, drawInstances } from './lanes.js';
-import { act, drawCountdowns, refresh } from './tables.js';
+/* global document, EventSource */
+import { act, ignoreMovedButton } from './actions.js';
+import { createTicket, read } from './api.js';
+import { addEntry, clearLanes, drawInstances, drawTitles, drawTotals } from './lanes.js';
+import { closeProblem, closeProblemIfOutdated, showProblem } from './problem.js';
+import { onRefresh, refresh } from './shop.js';
+import { drawCountdowns, drawTables, showNewest } from './tables.js';
+import { applyTheme, toggleTheme } from './theme.js';
 
+const brokerNames = { stan: 'NATS Streaming', jetstream: 'JetStream' };
 const examples = [
   ['Concert in the park', 20],
   ['Opera, balcony', 85],
@@ -14,18 +19,21 @@ function follow() {
   stream.onopen = () => {
     clearLanes();
     showConnection('live');
-    showProblem('');
+    closeProblem();
     void showSurroundings();
     void refresh();
   };
   stream.onerror = () => {
+    // Each failed reconnect is an error too, and must not reopen a closed bar.
+    if (document.body.dataset.connection === 'lost') return;
     showConnection('lost');
-    showProblem('the shop is not responding: is npm start still running?');
+    showProblem('The shop is not responding: is npm start still running?');
   };
   stream.addEventListener('instances', ({ data }) => {
     drawInstances(JSON.parse(data));
     void refresh();
   });
+  stream.addEventListener('totals', ({ data }) => drawTotals(JSON.parse(data)));
   stream.addEventListener('flow', ({ data }) => {
     addEntry(JSON.parse(data));
     void refresh();
@@ -40,7 +48,9 @@ function showConnection(state) {
 }
 
 async function showSurroundings() {
-  const { bus, database } = await ask('GET', 'surroundings');
+  const { bus, database } = (await read('surroundings')) ?? {};
+  if (!bus) return;
+  document.title = `Ticket shop · NestJS over ${brokerNames[bus.driver]}`;
   const place = document.getElementById('surroundings');
   place.textContent = `Event bus: ${bus.url.replace('nats://', '')} (${bus.note}). Postgres: ${database.note.split(',')[0]}.`;
   document.getElementById('fresh').hidden = !database.fresh;
@@ -56,47 +66,46 @@ async function showLag() {
   setTimeout(showLag, 2000);
 }
 
-function chooseTheme(theme) {
-  document.documentElement.dataset.theme = theme;
-  document.getElementById('theme').textContent = theme === 'dark' ? 'Light' : 'Dark';
+function drawTheme() {
+  document.getElementById('theme').textContent = applyTheme() === 'dark' ? 'Light' : 'Dark';
 }
 
-/** The second click would repeat the action, undo a switch, or hit a button that has just moved under the pointer. */
-function ignoreSecondClick(event) {
-  if (event.detail < 2 || !event.target.closest('button')) return;
-  event.preventDefault();
-  event.stopPropagation();
-}
-
-document.addEventListener('click', ignoreSecondClick, { capture: true });
+document.addEventListener('click', ignoreMovedButton, { capture: true });
 
 document.getElementById('new-ticket').addEventListener('submit', (event) => {
   event.preventDefault();
-  const form = event.target;
-  const { title, price } = form.elements;
-  void act(form, async () => {
-    await ask('POST', 'tickets', { title: title.value.trim(), price: Number(price.value) });
+  const { title, price, create } = event.target.elements;
+  const name = title.value.trim();
+  const what = name ? `create “${name}”` : 'create a ticket';
+  void act(create, { what, service: 'tickets', readCause: () => [title.value, price.value] }, async () => {
+    await createTicket(name, Number(price.value));
     title.value = '';
     title.focus();
+    void showNewest('tickets');
   });
 });
 
 document.getElementById('examples').addEventListener('click', ({ target }) => {
-  void act(target, async () => {
-    for (const [title, price] of examples) await ask('POST', 'tickets', { title, price });
+  void act(target, { what: 'add the examples', service: 'tickets' }, async () => {
+    for (const [title, price] of examples) await createTicket(title, price);
+    await refresh();
   });
 });
 
 document.getElementById('theme').addEventListener('click', () => {
-  const theme = document.documentElement.dataset.theme === 'dark' ? 'light' : 'dark';
-  localStorage.setItem('theme', theme);
-  chooseTheme(theme);
+  toggleTheme();
+  drawTheme();
 });
 
-chooseTheme(localStorage.getItem('theme') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light'));
+onRefresh(() => {
+  drawTables();
+  drawTitles();
+  closeProblemIfOutdated();
+});
+
+drawTheme();
 void showLag();
 follow();
 // While the event bus is down, no event announces a change.
 setInterval(refresh, 2000);
 setInterval(drawCountdowns, 250);
-window.addEventListener('unhandledrejection', (event) => event.preventDefault());

@@ -1,18 +1,30 @@
-/* global document, localStorage, location, URLSearchParams */
+/* global document, location, URLSearchParams */
 import { ask } from './api.js';
 import { createBadge } from './outcomes.js';
+import { showProblem } from './problem.js';
+import { applyTheme } from './theme.js';
+
+const clock = new Intl.DateTimeFormat('en-GB', {
+  hour: '2-digit',
+  minute: '2-digit',
+  second: '2-digit',
+  fractionalSecondDigits: 3,
+  timeZoneName: 'short',
+});
 
 const id = new URLSearchParams(location.search).get('id') ?? '';
-document.documentElement.dataset.theme = localStorage.getItem('theme') ?? '';
+applyTheme();
 document.getElementById('trace-id').textContent = id;
-const entries = await ask('GET', `traces/${encodeURIComponent(id)}`).catch(() => []);
+const entries = await ask('GET', `traces/${encodeURIComponent(id)}`).catch((error) => {
+  showProblem(`Could not load the trace: ${error.message}`);
+  return [];
+});
 document.querySelector('.panel').hidden = entries.length === 0;
 for (const entry of entries) addRow(entry);
 
 function addRow({ at, instance, subject, version, outcome }) {
   const row = document.getElementById('entries').insertRow();
   row.dataset.outcome = `${instance} ${outcome}`;
-  const time = new Date(at).toISOString().slice(11, 23);
-  for (const text of [time, instance, subject, `v${version}`]) row.insertCell().textContent = text;
+  for (const text of [clock.format(at), instance, subject, `v${version}`]) row.insertCell().textContent = text;
   row.insertCell().append(createBadge(outcome));
 }

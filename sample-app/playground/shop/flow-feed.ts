@@ -2,7 +2,7 @@ import type { MessageEvent } from '@nestjs/common';
 import { Injectable } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { Subject, defer, from, fromEvent, map, merge, of } from 'rxjs';
-import type { FlowEntry } from '../instance/service-messages.js';
+import type { FlowEntry, FlowOutcome } from '../instance/service-messages.js';
 import { Instances } from './instances.js';
 
 /** How many entries a page shows when it is opened. */
@@ -12,6 +12,16 @@ export const remembered = 150;
 @Injectable()
 export class FlowFeed {
   private readonly entries: FlowEntry[] = [];
+  /** Counted here, since a page gets only the last entries. */
+  private readonly totals: Record<FlowOutcome | 'redelivered', number> = {
+    published: 0,
+    counted: 0,
+    parked: 0,
+    stale: 0,
+    failed: 0,
+    dead: 0,
+    redelivered: 0,
+  };
   private readonly flow = new Subject<FlowEntry>();
   private readonly changes = new Subject<void>();
 
@@ -20,7 +30,7 @@ export class FlowFeed {
     instances.on('changed', () => this.changes.next());
   }
 
-  /** A stream for one page: the instances as they are, the last entries, then everything as it happens. */
+  /** A stream for one page: the instances as they are, the last entries and the totals, then everything as it happens. */
   open(): Observable<MessageEvent> {
     const states = merge(of(undefined), this.changes).pipe(
       map(() => ({ type: 'instances', data: this.instances.views() })),
@@ -29,8 +39,9 @@ export class FlowFeed {
       defer(() => from([...this.entries])),
       this.flow,
     ).pipe(map((entry) => ({ type: 'flow', data: entry })));
+    const totals = merge(of(undefined), this.flow).pipe(map(() => ({ type: 'totals', data: { ...this.totals } })));
     const deadLetters = fromEvent(this.instances, 'deadLettered').pipe(map(() => ({ type: 'dead-letters', data: {} })));
-    return merge(states, entries, deadLetters);
+    return merge(states, entries, totals, deadLetters);
   }
 
   /** The last entries of one trace, in the order in which they came. */
@@ -39,6 +50,8 @@ export class FlowFeed {
   }
 
   private note(entry: FlowEntry): void {
+    this.totals[entry.outcome] += 1;
+    if (entry.redeliveries) this.totals.redelivered += 1;
     this.entries.push(entry);
     if (this.entries.length > remembered) this.entries.shift();
     this.flow.next(entry);

@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import type { DynamicModule } from '@nestjs/common';
+import { readDriver } from '../../service/variables.js';
 import { DeadLetters } from './dead-letters.js';
 import { FlowFeed } from './flow-feed.js';
 import { GatewayController } from './gateway.controller.js';
@@ -17,7 +18,12 @@ export class PageModule {
   static register(shop: Shop): DynamicModule {
     const { bus, database, instances } = shop;
     const surroundings = new Surroundings(
-      { url: withoutCredentials(bus.url), note: bus.note, monitoringUrl: bus.monitoringUrl },
+      {
+        driver: readDriver(process.env),
+        url: withoutCredentials(bus.url),
+        note: bus.note,
+        monitoringUrl: bus.monitoringUrl,
+      },
       { note: database.note, fresh: shop.fresh },
     );
     return {

@@ -4,7 +4,7 @@ import { brokers } from '../../support/brokers.js';
 import { eventually } from '../../support/wait.js';
 import { countingSuite } from './counting.suite.js';
 import { usePostgres } from './database.js';
-import { startShopProcess } from './npm-start.js';
+import { ask, startShopProcess } from './npm-start.js';
 import type { RunningShop } from './npm-start.js';
 
 // Not describeBrokers(): this file runs in the project for the real STAN server.
@@ -44,15 +44,6 @@ describe.for([
     expect(shop.printed()).not.toMatch(/ERROR|WARN/);
   });
 });
-
-async function ask<T>(shop: RunningShop, method: string, path: string, body?: object): Promise<T> {
-  const response = await fetch(`${shop.url}/api/${path}`, {
-    method,
-    ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
-  });
-  expect(response.ok, `${method} ${path}: ${response.status}`).toBe(true);
-  return (await response.json()) as T;
-}
 
 function copyShows(shop: RunningShop, copy: object): Promise<unknown> {
   return eventually(async () => expect(await ask<object[]>(shop, 'GET', 'ticket-copies')).toMatchObject([copy]), {

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import { chmod, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { expect } from 'vitest';
 import { cleanUpAfterTest, showWhenTestFails } from '../../support/cleanup.js';
 import { createDataDirectory } from '../../support/postgres/data-directory.js';
 import { eventually, withDeadline } from '../../support/wait.js';
@@ -57,6 +58,16 @@ export async function startShopProcess(
     throw new Error(`the shop did not start (exit code ${String(child.exitCode)}):\n${printed().slice(-2_000)}`);
   const ended = () => withDeadline(exited, { what: 'the shop to exit', timeoutMs: 30_000 });
   return { url, pid: child.pid ?? 0, printed, signal: (signal) => void child.kill(signal), ended, remove };
+}
+
+/** Sends a request through the page's gateway, and expects it to succeed. */
+export async function ask<T>(shop: RunningShop, method: string, path: string, body?: object): Promise<T> {
+  const response = await fetch(`${shop.url}/api/${path}`, {
+    method,
+    ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
+  });
+  expect(response.ok, `${method} ${path}: ${response.status}`).toBe(true);
+  return (await response.json()) as T;
 }
 
 function collect(child: ChildProcess): () => string {

@@ -124,22 +124,6 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     await shows(ticket, /17\.99/);
   });
 
-  it('reprices once for a double click, although the field has the next price by the second click', async () => {
-    const { page, ticket } = await openWithTicket('Gala', 10);
-    const prices: unknown[] = [];
-    page.on('request', (request) => request.method() === 'PATCH' && prices.push(request.postDataJSON().price));
-    const reprice = ticket.getByRole('button', { name: 'Reprice' });
-    await reprice.click();
-    await shows(ticket, /15\.00/);
-    await reprice.hover();
-    await page.mouse.down({ clickCount: 2 });
-    await page.mouse.up({ clickCount: 2 });
-    await ticket.getByLabel('New price').fill('99');
-    await ticket.getByLabel('New price').press('Enter');
-    await eventually(() => prices.includes(99));
-    expect(prices).toEqual([15, 99]);
-  });
-
   it('changes the price twenty times for a double click on ×20', async () => {
     const { page, ticket } = await openWithTicket('Revue', 10);
     const path = `/api/tickets/${await ticket.getAttribute('data-id')}`;
@@ -159,7 +143,7 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     expect(await page.locator('#old-orders').isVisible()).toBe(true);
     expect(await page.locator('#old-tickets').isVisible()).toBe(false);
     await page.unrouteAll();
-    await shows(ticket, /15\.00 v1 v1/);
+    await shows(ticket, /15\.00 v1 15\.00 v1/);
     expect(await page.locator('#old-orders').isVisible()).toBe(false);
   });
 

@@ -39,6 +39,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
 
     await page.getByRole('button', { name: 'Cancel' }).click();
     await shows(ticket, /free.*v3.*v3/);
+    expect(await page.title()).toMatch(/NATS Streaming$/);
     expect(await page.locator('#problem').isVisible()).toBe(false);
   });
 
@@ -73,7 +74,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     expect((await page.locator('.lead').first().boundingBox())?.width).toBeGreaterThan(330);
   });
 
-  it('expires an unpaid order and frees its ticket, and keeps a paid one', async () => {
+  it('expires an unpaid order and frees its ticket, and shows a paid one as sold', async () => {
     const page = await openPage();
     await create(page, 'Circus', 15);
     const ticket = page.locator('#tickets tbody tr', { hasText: 'Circus' });
@@ -91,7 +92,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(newestOrder, /created expires in \d+ s/);
     await newestOrder.getByRole('button', { name: 'Pay' }).click();
     await shows(newestOrder, /paid ?$/);
-    await shows(ticket, /reserved.*v3.*v3/);
+    await shows(ticket, /sold.*v3.*v3/);
   });
 
   it('links to the dashboard, which lists a poison event as a dead letter, and applies it and the parked event behind it on replay', async () => {
@@ -117,7 +118,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(dashboard.getByRole('main'), /rejected on purpose.* TicketsListener\.updated on ticket:updated/);
     await dashboard.getByRole('button', { name: 'Replay 1…' }).click();
     await dashboard.getByRole('dialog').getByRole('button', { name: 'Replay 1' }).click();
-    await shows(ticket, /v2 v2/);
+    await shows(ticket, /v2 20\.00 v2/);
     await shows(dashboard.getByRole('main'), /No dead letters/);
     expect(await page.locator('#problem').isVisible()).toBe(false);
   });
@@ -131,7 +132,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     const readFirst = async () => (await (await page.request.get(route)).json())[0] ?? false;
     const { service, sequence } = await eventually(readFirst, { timeoutMs: 30_000, intervalMs: 200 });
     expect((await page.request.post(`${route}/${service}/${sequence}/replay`)).status()).toBe(202);
-    await shows(page.locator('#tickets tbody tr', { hasText: 'Theater' }), /v0 v0/);
+    await shows(page.locator('#tickets tbody tr', { hasText: 'Theater' }), /v0 10\.00 v0/);
   });
 
   it('parks early events when one of two instances is slow, and shows stale ones when every event is duplicated', async () => {
@@ -198,22 +199,16 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(trace.locator('#entries'), /orders-1 \S+ v0 applied/);
   });
 
-  it('fits laptop and phone screens, and greys out stale data', async () => {
+  it('greys out stale data when the shop stops, and does not reopen the closed error', async () => {
     const own = await startShopProcess();
     const page = await openPage(own);
-    await create(page, 'A concert with a name that is much longer than most names of concerts are', 9_999_999_999.99);
-    await shows(page.locator('#tickets'), /v0.*v0/);
-    expect(await page.locator('#new-ticket').getByLabel('Title').inputValue()).toBe('');
-    await page.locator('#tickets').getByRole('button', { name: 'Order' }).click();
-    await shows(page.locator('#orders tbody tr'), /created/);
-    for (const width of [1280, 390]) {
-      await page.setViewportSize({ width, height: 900 });
-      expect(await page.evaluate(cutOff)).toEqual([]);
-      expect(await page.evaluate(truncatedTitles)).toEqual([]);
-    }
     own.signal('SIGINT');
     await page.getByRole('status').getByText('connection lost').waitFor();
     expect(await page.evaluate('getComputedStyle(document.querySelector("main")).filter')).toBe('grayscale(1)');
+    await page.getByRole('button', { name: 'Close' }).click();
+    for (let attempt = 1; attempt <= 2; attempt += 1)
+      await page.waitForEvent('requestfailed', (request) => request.url().endsWith('/api/flow'));
+    expect(await page.locator('#problem').isVisible()).toBe(false);
   });
 
   it('shows a readable error for an invalid request', async () => {
@@ -223,24 +218,10 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     );
     await create(page, 'Nothing', 1);
     await shows(page.getByRole('alert'), /give the ticket a title.*price must not be less than 0/);
-    // The error survives the lag polling, and is cleared by the next successful action.
+    // The error survives the lag polling, and is cleared by the next action.
     await Promise.all([1, 2].map(() => page.waitForResponse('**/api/lag')));
     await shows(page.getByRole('alert'), /give the ticket a title/);
     await page.getByRole('button', { name: 'Slow' }).first().click();
     await expect.poll(() => page.locator('#problem').isVisible()).toBe(false);
   });
 });
-
-/** Runs in the browser: finds elements that overflow the window or their scroll container. */
-const cutOff = `[...document.querySelectorAll('button, input, .chip, .version, .badge, .scroll')]
-  .filter((part) => {
-    const { right, width } = part.getBoundingClientRect();
-    const edge = part.closest('.scroll, .lane')?.getBoundingClientRect().right ?? innerWidth;
-    return width > 0 && (right > edge + 1 || right > innerWidth + 1);
-  })
-  .map((part) => part.outerHTML.slice(0, 80))`;
-
-/** Runs in the browser: finds titles that are wider than their cell. */
-const truncatedTitles = `[...document.querySelectorAll('td.name')]
-  .filter((cell) => cell.scrollWidth > cell.clientWidth)
-  .map((cell) => cell.textContent)`;

@@ -1,0 +1,249 @@
+// @module-tag slow
+import type { Browser, Locator } from 'playwright-core';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { InstanceView } from '../../../sample-app/playground/shop/service-instance.js';
+import type { Ticket } from '../../../sample-app/tickets/ticket.js';
+import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';
+import { eventually, latch } from '../../support/wait.js';
+import type { RunningShop } from './npm-start.js';
+import { ask, startShopProcess } from './npm-start.js';
+import { create, fault, lane, openPageOf, pressed } from './shop-page.js';
+
+describe.skipIf(missingChromium)(withSkipReason('feedback on the page'), () => {
+  let browser: Browser;
+  let shop: RunningShop;
+
+  beforeAll(async () => {
+    [browser, shop] = await Promise.all([
+      launchChromium(),
+      startShopProcess(['--embedded'], { NATS_DRIVER: 'jetstream' }),
+    ]);
+  }, 120_000);
+  afterAll(() => Promise.all([browser.close(), shop.remove()]));
+
+  async function openWithTicket(title: string, price = 10) {
+    const page = await openPageOf(browser, shop);
+    await create(page, title, price);
+    const ticket = page.locator('#tickets tbody tr', { hasText: title });
+    await shows(ticket, /v0.*v0/);
+    return { page, ticket, order: page.locator('#orders tbody tr', { hasText: title }) };
+  }
+
+  it('names JetStream in the title of the tab', async () => {
+    const page = await openPageOf(browser, shop);
+    await eventually(async () => expect(await page.title()).toMatch(/JetStream$/));
+  });
+
+  it('counts each of eight clicks on Reprice that the browser reports as one multi-click', async () => {
+    const { ticket } = await openWithTicket('Gala');
+    for (let clickCount = 1; clickCount <= 8; clickCount += 1) {
+      await clickAs(button(ticket, 'Reprice'), clickCount);
+      await shows(ticket, new RegExp(`v${clickCount} .*v${clickCount}`));
+    }
+    await shows(ticket, /50\.00 v8/);
+  });
+
+  it('ignores the second half of a double click if it hits another button', async () => {
+    const { page, ticket } = await openWithTicket('Matinee');
+    const methods: string[] = [];
+    page.on('request', (request) => request.method() !== 'GET' && methods.push(request.method()));
+    await clickAs(button(ticket, 'Reprice'), 1);
+    await clickAs(button(ticket, 'Order'), 2);
+    await shows(ticket, /v1.*v1/);
+    expect(methods).toEqual(['PATCH']);
+  });
+
+  it('disables only the pressed button while its request runs, also across redraws, and keeps its focus', async () => {
+    const { page, ticket } = await openWithTicket('Revue');
+    const released = latch();
+    await page.route('**/api/tickets/*', (route) => released.promise.then(() => route.continue()));
+    const reprice = button(ticket, 'Reprice');
+    await reprice.press('Enter');
+    await ask(shop, 'PATCH', `tickets/${await ticket.getAttribute('data-id')}`, { price: 11 });
+    await shows(ticket, /11\.00 v1/);
+    expect([await reprice.isDisabled(), await button(ticket, 'Order').isDisabled()]).toEqual([true, false]);
+    expect(await page.evaluate('getComputedStyle(document.querySelector("[aria-busy=true]")).cursor')).toBe('progress');
+    released.open();
+    await shows(ticket.locator('button:enabled:focus'), /Reprice/);
+  });
+
+  it('shows that a payment is running, and lets Cancel end it', async () => {
+    const { page, ticket, order } = await openWithTicket('Circus');
+    // A busy machine may need the 5 s for which the service waits for the reservation.
+    const released = latch();
+    await page.route('**/payment', (route) => released.promise.then(() => route.continue()));
+    await button(ticket, 'Order').click();
+    await button(order, 'Pay').click();
+    await shows(order, /paying…/);
+    expect(await button(order, 'Pay').isDisabled()).toBe(true);
+    await button(order, 'Cancel').click();
+    await shows(order, /cancelled ?$/);
+    await shows(ticket, /free.*v2.*v2/);
+    released.open();
+    await shows(page.getByRole('alert'), /^Could not pay for “Circus” \(service orders\): order \w{8} was cancelled/);
+  });
+
+  it('says that the tables cannot be loaded if both services are down at a reload', async () => {
+    const { page, ticket } = await openWithTicket('Lecture');
+    // A killed instance is back too soon for a busy machine, so the gateway's response is kept.
+    await page.route(serviceRoutes, (route) => route.fulfill({ status: 503, json: {} }));
+    await page.reload();
+    await shows(page.getByRole('main'), /tickets is not responding, so this table cannot be loaded/);
+    await shows(page.getByRole('main'), /orders is not responding, so this table cannot be loaded/);
+    expect(await page.getByRole('main').innerText()).not.toMatch(/No (tickets|orders|sales) yet/);
+    await page.unrouteAll();
+    await shows(ticket, /v0.*v0/);
+    expect(await page.getByRole('main').innerText()).not.toContain('not responding');
+  });
+
+  it('creates one ticket if Create is pressed again after a lost response, and another one after that', async () => {
+    const page = await openPageOf(browser, shop);
+    const listBallets = async () =>
+      (await ask<Ticket[]>(shop, 'GET', 'tickets')).filter(({ title }) => title === 'Ballet');
+    let isLost = true;
+    await page.route('**/api/tickets', async (route) => {
+      if (route.request().method() !== 'POST' || !isLost) return route.continue();
+      isLost = false;
+      await route.fetch();
+      return route.abort();
+    });
+    await create(page, 'Ballet', 5);
+    await shows(page.getByRole('alert'), /Ballet.*may or may not have been executed/);
+    for (const expected of [1, 2]) {
+      await create(page, 'Ballet', 5);
+      await eventually(async () => (await page.getByLabel('Title').inputValue()) === '');
+      expect(await listBallets()).toHaveLength(expected);
+    }
+  });
+
+  it('shows a new ticket although the table has more rows than it can show', async () => {
+    for (let seat = 1; seat <= 9; seat += 1) await ask(shop, 'POST', 'tickets', { title: `Seat ${seat}`, price: 1 });
+    const page = await openPageOf(browser, shop);
+    await page.locator('#tickets tbody tr').nth(8).scrollIntoViewIfNeeded();
+    await create(page, 'Latecomer', 1);
+    const box = page.locator('.scroll').first();
+    await eventually(async () => {
+      const [row, view] = [(await box.getByText('Latecomer').boundingBox())!, (await box.boundingBox())!];
+      expect([row.y >= view.y, row.y + row.height <= view.y + view.height]).toEqual([true, true]);
+    });
+  });
+
+  it('names the ticket and the service in an error, which can be closed', async () => {
+    const { page, ticket } = await openWithTicket('Recital');
+    const message = `somebody else changed ticket ${await ticket.getAttribute('data-id')} meanwhile`;
+    await page.route('**/api/tickets/*', (route) => route.fulfill({ status: 409, json: { message } }));
+    await button(ticket, 'Reprice').click();
+    await shows(page.getByRole('alert'), /“Recital” \(service tickets\): somebody else changed ticket Recital mean/);
+    await page.getByRole('button', { name: 'Close' }).click();
+    expect(await page.locator('#problem').isVisible()).toBe(false);
+  });
+
+  it('closes an error when its service is back', async () => {
+    const { page, ticket } = await openWithTicket('Musical');
+    await page.route(/api\/tickets/, (route) => route.fulfill({ status: 503, json: {} }));
+    await button(ticket, 'Reprice').click();
+    await shows(page.getByRole('alert'), /service tickets.*503/);
+    await page.unrouteAll();
+    await page.locator('#problem').waitFor({ state: 'hidden' });
+  });
+
+  it('shows both prices while the copy is behind, and closes the error about them when it has caught up', async () => {
+    const { page, ticket } = await openWithTicket('Opera');
+    await fault(page, 'orders-1', 'Poison').click();
+    await pressed(fault(page, 'orders-1', 'Poison'));
+    await button(ticket, 'Reprice').click();
+    await shows(ticket, /15\.00 v1 10\.00 v0, 1 behind/);
+    await button(ticket, 'Order').click();
+    await shows(page.getByRole('alert'), /not 15\.00/);
+    const readFirst = async () => (await ask<{ sequence: number }[]>(shop, 'GET', 'dead-letters'))[0] ?? false;
+    const deadLetter = await eventually(readFirst, { intervalMs: 200 });
+    await page.request.post(`${shop.url}/api/dead-letters/orders/${deadLetter.sequence}/replay`);
+    await shows(ticket, /15\.00 v1 15\.00 v1/);
+    expect(await page.locator('#problem').isVisible()).toBe(false);
+  });
+
+  it('rejects a title of spaces, and closes the error when the title is edited', async () => {
+    const page = await openPageOf(browser, shop);
+    const response = await page.request.post(`${shop.url}/api/tickets`, { data: { title: ' \t ', price: 1 } });
+    expect(response.status()).toBe(400);
+    await create(page, '  ', 1);
+    await shows(page.getByRole('alert'), /give the ticket a title/);
+    await page.getByLabel('Title').fill('Cinema');
+    await page.locator('#problem').waitFor({ state: 'hidden' });
+  });
+
+  it('removes the lanes of instances that are gone after a reconnect', async () => {
+    const page = await openPageOf(browser, shop);
+    const instances = await ask<InstanceView[]>(shop, 'GET', 'instances');
+    const earlier = [...instances, { ...instances[0], name: 'tickets-2' }];
+    const body = `retry: 100\nevent: instances\ndata: ${JSON.stringify(earlier)}\n\n`;
+    await page.route('**/api/flow', (route) => route.fulfill({ contentType: 'text/event-stream', body }));
+    await page.reload();
+    await lane(page, 'tickets-2').waitFor();
+    await page.unrouteAll();
+    await lane(page, 'tickets-2').waitFor({ state: 'detached' });
+    expect(await page.locator('.lane h3').allInnerTexts()).toEqual(['tickets-1', 'orders-1']);
+  });
+
+  it('labels the time zone of a trace, and follows the dark mode of the system', async () => {
+    const { page } = await openWithTicket('Reading');
+    const link = lane(page, 'orders-1').locator('li', { hasText: 'Reading' }).getByRole('link');
+    await page.emulateMedia({ colorScheme: 'dark' });
+    await page.goto(`${shop.url}/${await link.getAttribute('href')}`);
+    await shows(page.locator('#entries'), /^\d\d:\d\d:\d\d\.\d{3} [A-Z]{3}/);
+    expect(await page.evaluate('getComputedStyle(document.documentElement).colorScheme')).toBe('dark');
+  });
+
+  it('covers and cuts off nothing from 360 px on, also with the longest title and the highest price', async () => {
+    const { page, ticket, order } = await openWithTicket('A concert with a very long name '.repeat(2).trim(), 20);
+    for (const price of [20, 9_999_999_999.99]) {
+      await ask(shop, 'PATCH', `tickets/${await ticket.getAttribute('data-id')}`, { price });
+      await shows(ticket, price === 20 ? /v1.*v1/ : /v4.*v4/);
+      await button(ticket, 'Order').click();
+      await shows(order.first(), /created/);
+      for (const width of [360, 641, 768, 901, 1081, 1100, 1200, 1280, 1360]) {
+        await page.setViewportSize({ width, height: 900 });
+        expect({ width, unreadable: await page.evaluate(findUnreadable) }).toEqual({ width, unreadable: [] });
+      }
+      await button(order, 'Cancel').click();
+      await shows(ticket, price === 20 ? /free.*v3.*v3/ : /free.*v6.*v6/);
+    }
+  });
+
+  it('keeps its totals at a reload, when the lanes get only the latest events', async () => {
+    const { page, ticket } = await openWithTicket('Marathon');
+    const path = `tickets/${await ticket.getAttribute('data-id')}`;
+    for (let price = 1; price <= 80; price += 1) await ask(shop, 'PATCH', path, { price });
+    await shows(ticket, /v80.*v80/);
+    const readPublished = async () => Number(await page.locator('#totals dd').first().innerText());
+    const before = await readPublished();
+    await page.reload();
+    await shows(ticket, /v80.*v80/);
+    expect(await readPublished()).toBeGreaterThanOrEqual(Math.max(before, 80));
+  });
+});
+
+const serviceRoutes = /api\/(tickets|ticket-copies|orders|sales)$/;
+
+const button = (row: Locator, name: string) => row.getByRole('button', { name });
+
+/** Clicks as the nth click of a multi-click, once the button is enabled. */
+async function clickAs(target: Locator, clickCount: number): Promise<void> {
+  await target.click({ trial: true });
+  await target.page().mouse.down({ clickCount });
+  await target.page().mouse.up({ clickCount });
+}
+
+/** Runs in the browser: finds boxes whose content is wider than they are, and parts of a row that overlap. */
+const findUnreadable = `(() => {
+  const cutOff = [...document.querySelectorAll('html, .scroll, .panel, td, .lane, .feed, .what')]
+    .filter((box) => box.scrollWidth > box.clientWidth + 1);
+  const overlap = (a, b) =>
+    Math.min(a.right, b.right) - Math.max(a.left, b.left) > 1 && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 1;
+  const covered = [...document.querySelectorAll('tbody tr, .feed li')].flatMap((row) => {
+    const parts = [...row.querySelectorAll('button, input, .chip, .version, .badge, .countdown, code, [data-price]')];
+    return parts.filter((part) =>
+      parts.some((other) => other !== part && overlap(part.getBoundingClientRect(), other.getBoundingClientRect())));
+  });
+  return [...cutOff, ...covered].map((part) => part.outerHTML.slice(0, 80));
+})()`;
