@@ -50,7 +50,7 @@ const otherSections = {
   'createAsyncApiDocument()': { AsyncApiOptions: '' },
   'Test harness': { StanTestHarnessOptions: '' },
   MemoryEventStore: { MemoryEventStoreOptions: '' },
-  'File store of the embedded broker': { LmdbStoreOptions: '' },
+  'File store of the embedded broker': { FileStoreOptions: '' },
 };
 
 /** Listed with their defaults only: they mirror the settings of the real servers. */

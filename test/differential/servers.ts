@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { StanBroker } from 'nestjs-stan/broker';
 import type { StanBrokerOptions } from 'nestjs-stan/broker';
-import { LmdbStore } from '../../lib/broker/store/lmdb/lmdb-store.js';
+import { FileStore } from '../../lib/broker/store/file/file-store.js';
 import { startRealServer } from '../support/real-server.js';
 import { Monitor } from './monitor.js';
 import type { Profile } from './trace.js';
@@ -72,7 +72,7 @@ export async function startEmbedded(profile: Profile): Promise<DifferentialServe
       port,
       monitoringPort: 0,
       limits: { ...options.limits, maxChannels: 0 },
-      ...(profile === 'restart' ? { store: new LmdbStore({ directory }) } : {}),
+      ...(profile === 'restart' ? { store: new FileStore({ directory }) } : {}),
     });
   let broker = await start(0);
   const { port } = broker;

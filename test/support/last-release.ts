@@ -8,9 +8,12 @@ import { findLastRelease } from '../../scripts/release-grid/last-release.mjs';
 const root = join(import.meta.dirname, '..', '..');
 const run = promisify(execFile);
 
-/** Builds the last release from the git history, once. It is below this checkout, whose dependencies it finds. */
 export async function buildLastRelease(): Promise<string> {
-  const { commit } = findLastRelease(root);
+  return buildRelease(findLastRelease(root).commit);
+}
+
+/** Builds a release from the git history, once. It is below this checkout, whose dependencies it finds. */
+export async function buildRelease(commit: string): Promise<string> {
   const releases = join(root, '.cache', 'releases');
   const folder = join(releases, commit);
   if (existsSync(folder)) return folder;
@@ -19,7 +22,9 @@ export async function buildLastRelease(): Promise<string> {
   await run('git', ['archive', '--output', join(draft, 'source.tar'), commit], { cwd: root });
   await run('tar', ['xf', 'source.tar', '--exclude=test', '--exclude=*.spec.ts'], { cwd: draft });
   // Its types may not fit this checkout's dependencies.
-  await run(process.execPath, [join(root, 'scripts/tsc.mjs'), '-p', 'tsconfig.build.json', '--noCheck'], { cwd: draft });
+  await run(process.execPath, [join(root, 'scripts/tsc.mjs'), '-p', 'tsconfig.build.json', '--noCheck'], {
+    cwd: draft,
+  });
   await run(process.execPath, ['scripts/build-page.mjs'], { cwd: draft });
   // Another worker may have been quicker.
   await rename(draft, folder).catch(() => rm(draft, { recursive: true }));

@@ -6,7 +6,7 @@ import { Expect, ExpectAtLeast, ExpectObject, isObject } from '../../core/option
 import type { Store } from '../store/store.js';
 import type { BrokerLimits } from './broker-limits.js';
 
-export const storeExpected = "'memory', a store such as new LmdbStore({ directory }), or a function that makes one";
+export const storeExpected = "'memory', a store such as new FileStore({ directory }), or a function that makes one";
 
 /**
  * Options of {@link StanBroker.start}. The defaults are those of nats-streaming-server 0.25.6.

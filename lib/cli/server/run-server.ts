@@ -75,8 +75,8 @@ async function brokerOptions(settings: ServerSettings, io: CliIo): Promise<StanB
 
 /** Imported lazily, so that a memory store starts faster. */
 async function fileStore(directory: string): Promise<Store> {
-  const { LmdbStore } = await import('../../broker/store/lmdb/lmdb-store.js');
-  return new LmdbStore({ directory });
+  const { FileStore } = await import('../../broker/store/file/file-store.js');
+  return new FileStore({ directory });
 }
 
 function pick(settings: ServerSettings, flags: readonly DeclaredFlag[]): object {

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { LmdbStore, StanBroker } from 'nestjs-stan/broker';
+import { FileStore, StanBroker } from 'nestjs-stan/broker';
 import { startKeptPostgres } from './kept-postgres.js';
 import { createServiceDatabases } from './service-databases.js';
 import { services } from '../../service/service-environment.js';
@@ -91,7 +91,7 @@ async function startBus(options: ShopOptions): Promise<BusPart> {
   // The dashboard warns of a STAN server that keeps its events in memory.
   const directory = kind === 'stan' ? await mkdtemp(join(tmpdir(), 'shop-events-')) : undefined;
   const broker = await StanBroker.start({
-    ...(directory !== undefined && { store: new LmdbStore({ directory }) }),
+    ...(directory !== undefined && { store: new FileStore({ directory }) }),
     clusterId,
     jetstream: kind === 'jetstream',
     port: await usualPort(4222, port),

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { LmdbStore } from 'nestjs-stan/broker';
+import { FileStore } from 'nestjs-stan/broker';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { freePort } from '../../support/free-port.js';
@@ -54,7 +54,7 @@ describe.skipIf(process.platform === 'win32')('a server whose disk is full', () 
       server.child.kill('SIGTERM');
       await once(server.child, 'exit');
       expect(server.said()).not.toContain('UnhandledPromiseRejection');
-      const store = new LmdbStore({ directory });
+      const store = new FileStore({ directory });
       cleanUpAfterTest(() => store.close());
       const state = await store.open();
       expect(state?.channels.map(({ store }) => store.messages.count)).toEqual([stored]);

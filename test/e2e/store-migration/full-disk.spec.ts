@@ -1,25 +1,26 @@
 // @module-tag slow
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { FileStore } from 'nestjs-stan/broker';
 import { expect, it } from 'vitest';
-import { unpackStore } from '../../released/file-store/unpack.js';
+import { readState, unpackStore } from '../../released/file-store/unpack.js';
 
 const main = fileURLToPath(new URL('../../../dist/lib/cli/main.js', import.meta.url));
 
-it.skipIf(process.platform === 'win32')(
-  'a migration on a full disk reports it, removes its partial files, and keeps the old store',
-  async () => {
-    const { directory, file } = unpackStore('1/closed');
+// The tables take 40 KiB, so the disk is full while they are created, or while they are filled.
+it.skipIf(process.platform === 'win32').each([20, 56])(
+  'an import on a disk with %i KiB reports it, keeps the old store, and succeeds once there is space',
+  async (kibibytes) => {
+    const { directory, file, state } = unpackStore('2-by-2.0.0/killed');
     const old = readFileSync(file);
-    const { code, said } = await startServer(directory, 20);
+    const { code, said } = await startServer(directory, kibibytes);
     expect(code).toBe(1);
-    expect(said).toMatch(
-      /the store in ".*" cannot be written: (Input\/output error|File too large|No space.*); free the disk and start the broker again/,
-    );
-    expect(readdirSync(directory).filter((name) => !name.endsWith('lock'))).toEqual(['broker.mdb']);
+    expect(said).toMatch(/the store in ".*" cannot be written: .*; free the disk and start the broker again/);
+    expect(said.includes('importing it')).toBe(kibibytes > 40);
     expect(readFileSync(file).equals(old)).toBe(true);
+    expect(await readState(new FileStore({ directory }))).toEqual(state);
   },
 );
 

@@ -3,33 +3,32 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { LmdbStore } from 'nestjs-stan/broker';
+import { FileStore } from 'nestjs-stan/broker';
 import { expect, it } from 'vitest';
 import { Random } from '../../support/random.js';
-import { stateOf } from '../../released/file-store/state-of.mjs';
-import { unpackStore } from '../../released/file-store/unpack.js';
+import { readState, unpackStore } from '../../released/file-store/unpack.js';
 import { getSeeds, rounds } from '../../support/scope.js';
 
-/** How many steps to try in addition to the renames. */
+/** How many steps to try in addition to the commit and the renames. */
 const kills = 3 * rounds;
 const [seed] = getSeeds();
 
-it(`a layout 1 store is intact after kill -9 at any step of its migration (${kills} more, seed ${seed})`, async () => {
-  const { output } = await migrate(unpackStore('1/killed').directory);
+it(`a version 2 store is intact after kill -9 at any step of its import (${kills} more, seed ${seed})`, async () => {
+  const { output } = await migrate(unpackStore('2-by-2.0.0/killed').directory);
   const names = JSON.parse(output) as string[];
   const random = new Random(seed);
   const others = Array.from({ length: kills }, () => random.integer(1, names.length));
   const tried = names.flatMap((name, index) =>
-    ['link', 'rename'].includes(name) || others.includes(index + 1) ? [index + 1] : [],
+    ['link', 'rename', 'COMMIT'].includes(name) || others.includes(index + 1) ? [index + 1] : [],
   );
   const left = { old: 0, migrated: 0 };
   for (const step of tried) {
-    const { directory, file, state } = unpackStore('1/killed');
+    const { directory, file, state } = unpackStore('2-by-2.0.0/killed');
     const old = readFileSync(file);
     const { signal } = await migrate(directory, step);
     expect(signal, `step ${step}`).toBe('SIGKILL');
     left[readFileSync(file).equals(old) ? 'old' : 'migrated'] += 1;
-    expect(await stateIn(directory), `after a kill at step ${step}`).toEqual(state);
+    expect(await readState(new FileStore({ directory })), `after a kill at step ${step}`).toEqual(state);
   }
   expect(Math.min(left.old, left.migrated), 'kills before and after the new file took over').toBeGreaterThan(0);
 });
@@ -41,14 +40,4 @@ async function migrate(directory: string, step?: number): Promise<{ signal: stri
   child.stdout.setEncoding('utf8').on('data', (text: string) => (output += text));
   const [, signal] = (await once(child, 'close')) as [number | null, string | null];
   return { signal, output };
-}
-
-async function stateIn(directory: string): Promise<unknown> {
-  const store = new LmdbStore({ directory });
-  const state = await store.open();
-  try {
-    return JSON.parse(JSON.stringify(stateOf(state!)));
-  } finally {
-    await store.close();
-  }
 }

@@ -4,6 +4,7 @@
  */
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
+import { DatabaseSync } from 'node:sqlite';
 
 const [, , directory, killAt] = process.argv;
 const steps = [];
@@ -29,19 +30,15 @@ function withSteps(object, name) {
 for (const name of ['link', 'rename', 'rm', 'writeFile']) withSteps(files, name);
 syncBuiltinESMExports();
 
-async function importLmdb() {
-  const lmdb = await import('lmdb');
-  return {
-    open: (options) => {
-      const environment = lmdb.open(options);
-      for (const name of ['batch', 'close']) withSteps(environment, name);
-      return environment;
-    },
-  };
-}
+const { exec } = DatabaseSync.prototype;
+DatabaseSync.prototype.exec = function (sql) {
+  pass(sql);
+  exec.call(this, sql);
+  pass(sql);
+};
 
-const { LmdbStore } = await import('nestjs-stan/broker');
-const store = new LmdbStore({ directory, importLmdb });
+const { FileStore } = await import('nestjs-stan/broker');
+const store = new FileStore({ directory });
 await store.open();
 process.stdout.write(JSON.stringify(steps));
 process.exit(0);

@@ -22,7 +22,7 @@ export function stateOf({ server, clients, channels }) {
 /** Of each message's sequence, time and bytes. */
 function hashOf(messages) {
   const hash = createHash('sha256');
-  for (let sequence = messages.firstSequence; sequence <= messages.lastSequence; sequence += 1) {
+  for (let sequence = Math.max(1, messages.firstSequence); sequence <= messages.lastSequence; sequence += 1) {
     hash.update(`${sequence} ${messages.timestampOf(sequence)} ${hex(messages.get(sequence))}\n`);
   }
   return hash.digest('hex');

@@ -2,9 +2,11 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
+import type { Store } from '../../../lib/broker/store/store.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { stateOf } from './state-of.mjs';
 
-export type ReleasedStore = '1/closed' | '1/killed' | '2/closed' | '2/killed';
+export type ReleasedStore = `${'1' | '2' | '2-by-2.0.0' | '3'}/${'closed' | 'killed'}`;
 
 /** A fresh folder with the files that a release left, and what that release itself found in them. */
 export function unpackStore(name: ReleasedStore): { directory: string; file: string; state: unknown } {
@@ -16,4 +18,14 @@ export function unpackStore(name: ReleasedStore): { directory: string; file: str
   }
   const state: unknown = JSON.parse(readFileSync(join(from, 'state.json'), 'utf8'));
   return { directory, file: join(directory, 'broker.mdb'), state };
+}
+
+/** Opens and closes a store, and returns its state in the form of `state.json`. */
+export async function readState(store: Store, report?: (line: string) => void): Promise<unknown> {
+  const state = await store.open(report);
+  try {
+    return JSON.parse(JSON.stringify(stateOf(state!)));
+  } finally {
+    await store.close();
+  }
 }

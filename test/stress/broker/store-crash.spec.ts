@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { LmdbStore } from '../../../lib/broker/store/lmdb/lmdb-store.js';
+import { FileStore } from '../../../lib/broker/store/file/file-store.js';
 import { Random } from '../../support/random.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { getSeeds, rounds } from '../../support/scope.js';
@@ -52,7 +52,7 @@ async function storedUntilKilled(directory: string, life: () => Promise<void>): 
 
 /** Returns the last stored message. */
 async function expectWhole(directory: string, settled: number, when: string): Promise<number> {
-  const store = new LmdbStore({ directory });
+  const store = new FileStore({ directory });
   const state = await store.open();
   try {
     const log = state?.channels[0]?.store.messages;

@@ -3,7 +3,7 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { LmdbStore } from 'nestjs-stan/broker';
+import { FileStore } from 'nestjs-stan/broker';
 import type { StanBroker, Store } from 'nestjs-stan/broker';
 import { describe, expect, it } from 'vitest';
 
@@ -117,7 +117,7 @@ interface ListedClient {
 
 describe.each([
   ['memory', (): 'memory' | Store => 'memory'],
-  ['a file store', () => new LmdbStore({ directory: mkdtempSync(join(tmpdir(), 'stan-mutations-')) })],
+  ['a file store', () => new FileStore({ directory: mkdtempSync(join(tmpdir(), 'stan-mutations-')) })],
 ])('a broker with %s under mutated frames', (_name, store) => {
   it('keeps serving other clients, has no internal errors, and stays within its limits', async () => {
     const failures: string[] = [];

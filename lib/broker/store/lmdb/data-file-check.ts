@@ -1,4 +1,4 @@
-import { open, stat } from 'node:fs/promises';
+import { access, constants, open, stat } from 'node:fs/promises';
 
 const metaBytes = 160;
 const MAGIC = 0xbeefc0de;
@@ -9,15 +9,12 @@ const transactionAt = 152;
 
 /**
  * Describes the damage that the two meta pages of an LMDB data file reveal, or returns `undefined`. LMDB maps the file
- * and trusts it: reading a page beyond the end of a truncated file would kill the process with SIGBUS. A missing or
- * empty file is a new one.
+ * and trusts it: reading a page beyond the end of a truncated file would kill the process with SIGBUS.
  */
 export async function findDamage(path: string): Promise<string | undefined> {
-  const file = await open(path, 'r').catch(() => undefined);
-  if (file === undefined) return undefined;
+  const file = await open(path, 'r');
   try {
     const { size } = await file.stat();
-    if (size === 0) return undefined;
     const first = Buffer.alloc(metaBytes);
     await file.read(first, 0, metaBytes, 0);
     const pageSize = first.readUInt32LE(pageSizeAt);
@@ -33,18 +30,18 @@ export async function findDamage(path: string): Promise<string | undefined> {
 }
 
 /**
- * Rejects anything but a regular file: a directory at the path of LMDB's lock file kills the process with SIGSEGV, and
- * a named pipe blocks forever. A missing file is created later.
+ * The size of a file, or 0 if it is missing. Rejects anything but a regular file: a directory at the path of LMDB's lock
+ * file kills the process with SIGSEGV, and a named pipe blocks forever.
  */
-export async function assertFile(path: string): Promise<void> {
+export async function getFileSize(path: string): Promise<number> {
   const found = await stat(path).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;
   });
-  if (found === undefined) return;
+  if (found === undefined) return 0;
   if (!found.isFile()) throw new Error(`"${path}" is not a file`);
-  const file = await open(path, 'r+'); // fails if the file is not writable
-  await file.close();
+  await access(path, constants.R_OK | constants.W_OK);
+  return found.size;
 }
 
 function findTruncation(size: number, pageSize: number, first: Buffer, second: Buffer): string | undefined {

@@ -1,5 +1,5 @@
 // @module-tag slow
-import { LmdbStore, StanBroker } from 'nestjs-stan/broker';
+import { FileStore, StanBroker } from 'nestjs-stan/broker';
 import { describe, expect, it } from 'vitest';
 
 /** The error from `StanBroker.start` for options that an untyped caller could pass. */
@@ -35,7 +35,7 @@ describe('an unknown broker option', () => {
   });
 
   it('is rejected in the file store options too', () => {
-    expect(() => new LmdbStore({ directry: 'data' } as never)).toThrow(
+    expect(() => new FileStore({ directry: 'data' } as never)).toThrow(
       expect.objectContaining({ option: 'store.directry', received: '{ directry }', nearest: 'directory' }) as Error,
     );
   });
@@ -55,14 +55,14 @@ describe('an invalid broker option value', () => {
     [
       { store: 'disk' },
       'store',
-      "'memory', a store such as new LmdbStore({ directory }), or a function that makes one",
+      "'memory', a store such as new FileStore({ directory }), or a function that makes one",
     ],
   ])('%o is rejected with the expected value', async (options, option, expected) => {
     expect(await refusal(options)).toMatchObject({ code: 'STAN_INVALID_OPTION', option, expected });
   });
 
   it('is rejected in the file store options too', () => {
-    expect(() => new LmdbStore({ directory: '' })).toThrow(
+    expect(() => new FileStore({ directory: '' })).toThrow(
       'option "store.directory": expected the path of a directory',
     );
   });

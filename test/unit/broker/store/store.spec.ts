@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { LmdbStore } from '../../../../lib/broker/store/lmdb/lmdb-store.js';
+import { FileStore } from '../../../../lib/broker/store/file/file-store.js';
 import { MemoryStore } from '../../../../lib/broker/store/memory-store.js';
 import type { ChannelStore, ClientRecord, Store, SubscriptionRecord } from '../../../../lib/broker/store/store.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 
-/** Simulates a broker restart: the same object for the memory store, a new one on the same files for LMDB. */
+/** Simulates a broker restart: the same object for the memory store, a new one on the same files for the file store. */
 interface StoreUnderTest {
   open(): Store;
 }
@@ -23,11 +23,11 @@ const stores: readonly { name: string; make: () => StoreUnderTest }[] = [
     },
   },
   {
-    name: 'lmdb store',
+    name: 'file store',
     make: () => {
       const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-store-'));
       cleanUpAfterTest(() => rmSync(directory, { recursive: true, force: true }));
-      return { open: () => new LmdbStore({ directory }) };
+      return { open: () => new FileStore({ directory }) };
     },
   },
 ];

@@ -1,0 +1,60 @@
+import { crc32 } from 'node:zlib';
+import type { MessageLog } from '../store.js';
+import type { Database } from './database.js';
+
+/** The messages of one channel. */
+export class MessageTable implements MessageLog {
+  constructor(
+    private readonly database: Database,
+    private readonly channel: number,
+    private removedThrough: number,
+    public count = 0,
+    public bytes = 0,
+  ) {}
+
+  static recover(database: Database, channel: number): MessageTable {
+    const sql = `
+      SELECT removed_through AS removed, count(sequence) AS count, total(length(data)) AS bytes
+      FROM channels LEFT JOIN messages ON channel = id
+      WHERE id = ?`;
+    const [row] = database.read<{ removed: number; count: number; bytes: number }>(sql, channel);
+    return new MessageTable(database, channel, row?.removed ?? 0, row?.count, row?.bytes);
+  }
+
+  get firstSequence(): number {
+    return this.lastSequence === 0 ? 0 : this.removedThrough + 1;
+  }
+
+  get lastSequence(): number {
+    return this.removedThrough + this.count;
+  }
+
+  append(sequence: number, timestampNs: bigint, encoded: Uint8Array): void {
+    // node:sqlite binds an empty array without a buffer as NULL.
+    const sql = "INSERT INTO messages VALUES (?, ?, ?, ?, coalesce(?, x''))";
+    this.database.write(sql, this.channel, sequence, timestampNs, crc32(encoded), encoded);
+    this.count += 1;
+    this.bytes += encoded.length;
+  }
+
+  get(sequence: number): Uint8Array | undefined {
+    const sql = 'SELECT data FROM messages WHERE channel = ? AND sequence = ?';
+    return this.database.read<{ data: Uint8Array }>(sql, this.channel, sequence)[0]?.data;
+  }
+
+  timestampOf(sequence: number): bigint | undefined {
+    const sql = 'SELECT CAST(timestamp_ns AS TEXT) AS ns FROM messages WHERE channel = ? AND sequence = ?';
+    const [row] = this.database.read<{ ns: string }>(sql, this.channel, sequence);
+    return row === undefined ? undefined : BigInt(row.ns);
+  }
+
+  removeThrough(sequence: number): void {
+    const through = Math.min(sequence, this.lastSequence);
+    if (through <= this.removedThrough) return;
+    const sql = 'DELETE FROM messages WHERE channel = ? AND sequence <= ? RETURNING length(data) AS bytes';
+    for (const { bytes } of this.database.write<{ bytes: number }>(sql, this.channel, through)) this.bytes -= bytes;
+    this.database.write('UPDATE channels SET removed_through = ? WHERE id = ?', through, this.channel);
+    this.count -= through - this.removedThrough;
+    this.removedThrough = through;
+  }
+}
