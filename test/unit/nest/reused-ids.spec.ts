@@ -137,7 +137,7 @@ describe.each([
   it.each([
     ['synchronous', order],
     ['asynchronous', order.refine(async () => true)],
-  ])('makes a dead letter only if a %s schema has generated the key', async (_kind, schema) => {
+  ])('makes a dead letter only if the %s schema has generated the key', async (_kind, schema) => {
     const [runs, events] = [[] as string[], defineEvents({ 'orders.paid': schema })];
     @Controller()
     class Payments {
