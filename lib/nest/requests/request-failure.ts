@@ -21,6 +21,8 @@ export interface RequestFailure {
   readonly error: unknown;
   /** The errors that exception filters made of `error`, oldest first. */
   readonly replacements?: readonly unknown[];
+  /** Whether the contract has refused a reply that had passed through interceptors. */
+  readonly isInterceptedReply?: boolean;
 }
 
 /** Whether the service has worked as intended. */
@@ -34,7 +36,7 @@ export function logRequestFailure(log: SafeLogger, handler: string, subject: str
   if (kind !== 'internal') return;
   const error = unwrap(failure.error);
   const reason = [error, ...replacements].map(explain).join('; then an exception filter failed with ');
-  const advice = describeOrigin(error);
+  const advice = failure.isInterceptedReply === true ? interceptorAdvice : describeOrigin(error);
   const { message, stack } = describeError(error);
   logLine(log, {
     level: 'error',
@@ -44,6 +46,10 @@ export function logRequestFailure(log: SafeLogger, handler: string, subject: str
     errorMessage: message,
   });
 }
+
+const interceptorAdvice =
+  "; the contract checks the result of the handler's interceptors, so one that wraps results must skip requests, " +
+  "for which context.getType() is 'rpc'";
 
 /** The outcome of a request whose caller gets this error. A reply that gives a reason is a rejection, not a fault. */
 export function classifyRequestError(error: unknown): RequestOutcome {
