@@ -1,12 +1,12 @@
 // @module-tag slow
-import { Type } from 'class-transformer';
+import { Exclude, Type } from 'class-transformer';
 import { IsInt, IsString, ValidateNested } from 'class-validator';
 import { ClientStan, defineEvents, defineRequests, firstVersion, payload, StanOutbox } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
-import { createResponder } from '../support/requests.js';
+import { createResponder, internalError, startResponder } from '../support/requests.js';
 import { startServiceApp } from '../support/service-app.js';
 
 class Method {
@@ -24,6 +24,11 @@ const createCheckout = () => ({ method: { kind: 'card', holder: 'Ada', digits: '
 
 class Account {
   @IsInt() id!: number;
+}
+
+class Login {
+  id = 1;
+  @Exclude() passwordHash = 'secret';
 }
 
 contract('what a contract sends', (t) => {
@@ -67,6 +72,11 @@ contract('what a contract sends', (t) => {
       expect(await (await start(versions, via)).send(new User())).toEqual({ id: 1, schemaVersion: 2 });
     });
 
+    it('an event without a schema is refused with an excluded property', async () => {
+      const { send } = await start(payload<Login>(), via);
+      await expect(send(new Login())).rejects.toThrow(/"passwordHash".*@Exclude/);
+    });
+
     it('an event has its defaults, and is refused with an undeclared property', async () => {
       class Member extends Account {
         @IsString() plan = 'free';
@@ -77,6 +87,15 @@ contract('what a contract sends', (t) => {
       });
       expect(await send({ id: 2 })).toEqual({ id: 2, plan: 'free' });
     });
+  });
+
+  it('a request and a reply without a contract are refused with an excluded property', async () => {
+    const subject = fresh('login');
+    const { log } = await startResponder(t.broker, subject, () => new Login());
+    const client = await t.client();
+    await expect(client.sendAsync(subject, new Login())).rejects.toThrow(/"passwordHash".*@Exclude/);
+    await expect(client.sendAsync(subject, 1)).rejects.toEqual(internalError);
+    expect(log.map(({ text }) => text)).toContainEqual(expect.stringMatching(/"passwordHash".*@Exclude/));
   });
 
   it('a request and a reply keep their discriminator, also if they are sent twice', async () => {

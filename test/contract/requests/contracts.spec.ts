@@ -1,5 +1,5 @@
 // @module-tag slow
-import { Controller, UseFilters } from '@nestjs/common';
+import { Controller, UseFilters, UseInterceptors } from '@nestjs/common';
 import { MessagePattern, NatsRecordBuilder, Payload, RpcException } from '@nestjs/microservices';
 import { IsString } from 'class-validator';
 import {
@@ -12,7 +12,7 @@ import {
   payload,
 } from 'nestjs-stan';
 import type { RequestDefinition } from 'nestjs-stan';
-import { concat, EMPTY, of, throwError } from 'rxjs';
+import { concat, EMPTY, map, of, throwError } from 'rxjs';
 import * as v from 'valibot';
 import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
@@ -110,6 +110,21 @@ contract(
       const { ask, errors } = await start({ request }, () => undefined, 'service');
       await expect(ask(1)).rejects.toEqual(internalError);
       expect(errors()).toEqual([expect.stringContaining('password=secret')]);
+    });
+
+    it('name the interceptors in the log if a reply that has passed through them is invalid', async () => {
+      const subject = fresh('price');
+      const requests = defineRequests({ [subject]: price });
+      const wrap = UseInterceptors({ intercept: (_, next) => next.handle().pipe(map((data) => ({ data }))) });
+      const controller = createResponder(subject, () => ({ cents: 1 }), { contract: requests, decorators: [wrap] });
+      const { log } = await t.app({ controllers: [controller], server });
+      const error = await getError((await t.client({ requests })).sendAsync(subject, seat));
+      expect(error).toMatchObject({ code: 'STAN_INVALID_REPLY', message: expect.not.stringContaining('interceptor') });
+      expect(log.map(({ text }) => text)).toContainEqual(expect.stringMatching(/cents.*interceptors.*'rpc'/));
+
+      const { ask, errors } = await start(price, () => of({}));
+      await expect(ask(seat)).rejects.toBeInstanceOf(InvalidReplyError);
+      expect(errors()).toEqual([expect.not.stringContaining('interceptor')]);
     });
 
     it('log the original error if a filter gives no reply', async () => {

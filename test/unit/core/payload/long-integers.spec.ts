@@ -15,8 +15,9 @@ describe('an integer that JavaScript would round', () => {
     expect(() => parseJson(text, undefined)).toThrow(message);
   });
 
-  it("keeps its digits with 'string', while exact numbers stay numbers", () => {
-    expect(parseJson(`[${id},9007199254740992,1]`, 'string')).toEqual([id, 2 ** 53, 1]);
+  it("keeps its digits with 'string', as does every unsafe integer", () => {
+    const unsafe = [id, '1790000000000000300', '-9007199254740992'];
+    expect(parseJson(`[${unsafe.join()},9007199254740991,1]`, 'string')).toEqual([...unsafe, 2 ** 53 - 1, 1]);
   });
 
   it("is rounded with 'number'", () => {
