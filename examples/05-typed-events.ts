@@ -16,7 +16,7 @@ const shop = defineEvents({
 @Controller()
 class TicketsListener {
   @shop.EventPattern('ticket:created')
-  created(@Payload() ticket: z.output<typeof ticketV2>): void {
+  created(@Payload() ticket: z.infer<typeof ticketV2>): void {
     console.log(`orders: "${ticket.title}" for ${ticket.price}`);
   }
 }

@@ -17,7 +17,7 @@ const connection = { clusterId: broker.clusterId, servers: broker.url };
 @Controller()
 class Prices {
   @requests.MessagePattern('price.get')
-  get(@Payload() { seat }: z.output<typeof query>) {
+  get(@Payload() { seat }: z.infer<typeof query>) {
     if (seat !== 'A1') throw new RpcException(`there is no seat ${seat}`);
     return { cents: 4_500 };
   }

@@ -82,7 +82,13 @@ const explanations: Readonly<Record<ToJsonChange['kind'], string>> = {
 };
 
 /** `instanceToPlain()` also converts the instances inside its argument. */
-function compareProperties(given: object, json: object, ownerPath: Path, found: ToJsonChange[], isNested = false): void {
+function compareProperties(
+  given: object,
+  json: object,
+  ownerPath: Path,
+  found: ToJsonChange[],
+  isNested = false,
+): void {
   if (ArrayBuffer.isView(given)) return;
   for (const [key, property] of Object.entries(Object.getOwnPropertyDescriptors(given))) {
     const [path, value] = [[...ownerPath, key], property.value as unknown];

@@ -7,7 +7,9 @@ const order = { $ref: '#/schemas/order' };
 
 /** Compares two documents that differ in the schema `id`, to which `order` refers. */
 function compare(schema: JsonSchema, before: unknown, after: unknown, newer = schema): string[] {
-  const toDocument = (id: unknown) => ({ schemas: { order: { properties: { id: { $ref: '#/schemas/id' }, next: order } }, id } });
+  const toDocument = (id: unknown) => ({
+    schemas: { order: { properties: { id: { $ref: '#/schemas/id' }, next: order } }, id },
+  });
   return checkInclusion({ schema, document: toDocument(before) }, { schema: newer, document: toDocument(after) }).map(
     ({ path, reason }) => `${path}: ${reason}`,
   );
@@ -33,16 +35,15 @@ it('reports a referenced schema that has become false', () => {
 });
 
 describe('{ schemaFormat, schema }', () => {
-  it.each([
-    'application/vnd.aai.asyncapi+json;version=3.0.0',
-    'application/schema+yaml;version=draft-07',
-    undefined,
-  ])('is compared like a bare schema in the format %s', (schemaFormat) => {
-    const wrapped = { schemaFormat, schema: order };
-    expect(compare(wrapped, text, number)).toEqual(['id: type string is no longer allowed']);
-    expect(compare(wrapped, text, { type: ['string', 'null'] })).toEqual([]);
-    expect(compare(wrapped, text, text, order)).toEqual([]);
-  });
+  it.each(['application/vnd.aai.asyncapi+json;version=3.0.0', 'application/schema+yaml;version=draft-07', undefined])(
+    'is compared like a bare schema in the format %s',
+    (schemaFormat) => {
+      const wrapped = { schemaFormat, schema: order };
+      expect(compare(wrapped, text, number)).toEqual(['id: type string is no longer allowed']);
+      expect(compare(wrapped, text, { type: ['string', 'null'] })).toEqual([]);
+      expect(compare(wrapped, text, text, order)).toEqual([]);
+    },
+  );
 
   it('must not change in another format', () => {
     const avro = { schemaFormat: 'application/vnd.apache.avro;version=1.9.0', schema: { $ref: '#/schemas/id' } };

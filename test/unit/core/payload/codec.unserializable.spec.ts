@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
 import { assertEmittable } from '../../../../lib/core/payload/json-limits.js';
 import { encodeJson, createEncoder } from '../../../../lib/core/payload/codec.js';
+import { toJsonText } from '../../../../lib/core/payload/json-limits.js';
 
 const pending: [string, () => unknown, RegExp][] = [
   ['a promise', () => Promise.resolve(1), /it is a promise; await it first/],
@@ -110,7 +111,7 @@ describe('data that JSON would turn into {} or null', () => {
     expect(encodeJson(value).toString()).toBe(json);
   });
 
-  it('is searched for only if the JSON contains {} or null, so other data is traversed once', () => {
+  it('is searched for only if the JSON contains {} or null, so other data with a schema is traversed once', () => {
     let reads = 0;
     const counting = {
       get price() {
@@ -118,7 +119,7 @@ describe('data that JSON would turn into {} or null', () => {
         return 5;
       },
     };
-    encodeJson(counting);
+    toJsonText(counting, 'event', { hasSchema: true });
     expect(reads).toBe(1);
   });
 

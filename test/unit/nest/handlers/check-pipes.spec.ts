@@ -3,7 +3,7 @@ import { Controller, createParamDecorator, ParseArrayPipe, Scope, ValidationPipe
 import type { PipeTransform } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import { Transform, Type } from 'class-transformer';
-import { IsInt, ValidateNested } from 'class-validator';
+import { Allow, IsInt, IsString, ValidateNested } from 'class-validator';
 import { defineEvents, defineRequests, StanEventPattern } from 'nestjs-stan';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
@@ -26,13 +26,14 @@ class Unvalidated {
 
 const transforming = (options = {}) => new ValidationPipe({ transform: true, ...options });
 const implicit = () => transforming({ transformOptions: { enableImplicitConversion: true } });
+const grouping = () => transforming({ transformOptions: { groups: ['admin'] } });
 const whitelisting = (options = {}) => new ValidationPipe({ whitelist: true, ...options });
 const advice = /Readonly<.*@Type\(\)/;
 const order = { total: { amount: 1 }, lines: [{ amount: 2 }] };
 
 describe('a ValidationPipe beside the class of a contract', () => {
   it.each([
-    ['has transformOptions', Cents, { pipes: [implicit()] }],
+    ['has transformOptions', Cents, { pipes: [grouping()] }],
     ['would convert to a subclass', Cents, { type: Subclass, pipes: [transforming()] }],
     ['has another expectedType', Cents, { pipes: [transforming({ expectedType: Subclass })] }],
     [
@@ -51,14 +52,14 @@ describe('a ValidationPipe beside the class of a contract', () => {
 
   it('fails the start of a request handler too', async () => {
     const Pattern = defineRequests({ pay: { request: Cents } }).MessagePattern('pay');
-    const setUp = { Pattern, pipes: [implicit()], server: { answerRequests: true, service: 'shop' } };
+    const setUp = { Pattern, pipes: [grouping()], server: { answerRequests: true, service: 'shop' } };
     await expect(startPipedHandler(Cents, setUp)).rejects.toThrow(advice);
   });
 
   it.each([
     [
       'a Readonly parameter',
-      { type: Object, pipes: [implicit()] },
+      { type: Object, pipes: [grouping()] },
       { total: { amount: 100 }, lines: [{ amount: 200 }] },
     ],
     ["the property's class", { property: 'total', type: Cents, pipes: [transforming()] }, { amount: 100 }],
@@ -97,10 +98,55 @@ describe('a ValidationPipe beside the class of a contract', () => {
     }
     const { driver } = await startFakeApp({
       controllers: [Orders],
-      configure: (app) => app.useGlobalPipes(implicit()),
+      configure: (app) => app.useGlobalPipes(grouping()),
     });
     driver.subscriptions[0].deliver({ data: JSON.stringify(order) });
     expect(await received.wait()).toEqual({ amount: 100 });
+  });
+});
+
+describe('enableImplicitConversion beside the class of a contract', () => {
+  class Dated {
+    @Allow() at!: Date;
+  }
+  class Untyped {
+    @ValidateNested() total!: Cents;
+  }
+  class Listed {
+    @Allow() tags!: string[];
+  }
+  class Nested {
+    @Type(() => Dated) @ValidateNested() stops!: Dated[];
+  }
+  class Discriminated {
+    @Type(() => Object, { discriminator: { property: 'kind', subTypes: [{ name: 'dated', value: Dated }] } })
+    @ValidateNested()
+    stop!: object;
+  }
+
+  it.each([
+    ['Dated.at', Dated],
+    ['Untyped.total', Untyped],
+    ['Listed.tags', Listed],
+    ['Nested.stops.at', Nested],
+    ['Discriminated.stop.at', Discriminated],
+  ])('fails the start for %s, which has no @Type()', async (path, schema) => {
+    await expect(startPipedHandler(schema, { pipes: [implicit()] })).rejects.toMatchObject({
+      code: 'STAN_INVALID_OPTION',
+      message: expect.stringContaining(`${path} with enableImplicitConversion`),
+    });
+  });
+
+  it('starts and converts once if each validated property is JSON or has a @Type()', async () => {
+    class Invoice extends Cents {
+      @IsString() id!: string;
+      @IsString({ each: true }) tags!: string[];
+      @Type(() => Invoice) @ValidateNested() parts!: Invoice[];
+      @Transform(({ value }) => value) unvalidated!: Date;
+    }
+    const { receive } = await startPipedHandler(Invoice, { pipes: [implicit()] });
+    const sent = { id: '007', tags: ['a'], parts: [], amount: 1 };
+    expect(await receive(sent)).toEqual({ ...sent, amount: 100 });
   });
 });
 
