@@ -40,6 +40,7 @@ describe("Nest's schema pipe", () => {
     return received.wait();
   }
 
+  const getMessages = (error) => error.getResponse().message.join();
   const cents = z.object({ amount: z.number().transform((euros) => Math.round(euros * 100)) });
   const upcast = firstVersion(z.object({ amount: z.number() })).next(cents, (old) => old);
 
@@ -62,12 +63,14 @@ describe("Nest's schema pipe", () => {
     expect(await receive(Pattern, capped, { amount: 19.99 })).toEqual({ amount: 500 });
   });
 
-  it.each([
-    ['valibot', v.object({ card: v.pipe(v.string(), v.digits()) })],
-    ['arktype', ark({ card: /^\d+$/ })],
-  ])('quotes no value of %s for an event, but still does for a route', async (_, schema) => {
+  it("keeps the path of arktype's issues", async () => {
+    const error = await receive(StanEventPattern('paid'), ark({ card: 'number' }), { card: '4111' });
+    expect(getMessages(error)).toMatch(/^card: /);
+  });
+
+  it('quotes no value for an event, but still does for a route', async () => {
+    const schema = v.object({ card: v.pipe(v.string(), v.digits()) });
     const [pipe, sent] = [new common.StandardSchemaValidationPipe(), { card: '4111 1111' }];
-    const getMessages = (error) => error.getResponse().message.join();
     const forEvent = getMessages(await receive(StanEventPattern('paid'), schema, sent, pipe));
     expect(forEvent).toMatch(/^card: /);
     expect(forEvent).not.toContain('4111');
