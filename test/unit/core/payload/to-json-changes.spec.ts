@@ -86,10 +86,13 @@ describe('a toJSON() that hides a property', () => {
   class Team extends Serializable {
     owner = new User();
   }
+  class Joined {
+    @IsString() email!: string;
+  }
   const user = z.object({ email: z.string() });
 
   it.each([
-    ['a class', User, new User(), 'email'],
+    ['a class', Joined, new User(), 'email'],
     ['a schema', user, new User(), 'email'],
     ['a nested schema', z.object({ owner: user }), new Team(), 'owner.email'],
   ])('is named in the error if %s requires the property', async (_, schema, data, path) => {
