@@ -33,15 +33,16 @@ export function findExcluded(data: object, name: string | number = ''): string[]
 /** Whether a property has a `@Transform` that runs both in `instanceToPlain()` and in `plainToInstance()`. */
 export function hasTwoWayTransform(instance: unknown, key: string): boolean {
   const type = getClass(instance);
+  if (type === undefined) return false;
   const list = (direction: number): readonly unknown[] =>
-    (type && getStorage()?.findTransformMetadatas(type, key, direction)) ?? [];
+    getStorage()?.findTransformMetadatas(type, key, direction) ?? [];
   return list(classToPlain).some((transform) => list(plainToClass).includes(transform));
 }
 
 /** The name under which `instanceToPlain()` writes a property. */
 export function getOutputName(instance: object, key: string): string {
   const type = getClass(instance);
-  return (type && getStorage()?.findExposeMetadata(type, key)?.options?.name) ?? key;
+  return type === undefined ? key : (getStorage()?.findExposeMetadata(type, key)?.options?.name ?? key);
 }
 
 /** The values of class-transformer's `TransformationType`. */
@@ -66,7 +67,7 @@ const exclusions = new WeakMap<object, Exclusion | undefined>();
 /** Undefined if the object's class excludes nothing. */
 function getExclusion(instance: object): Exclusion | undefined {
   const type = getClass(instance);
-  return type && exclusions.getOrInsertComputed(type, readExclusion);
+  return type === undefined ? undefined : exclusions.getOrInsertComputed(type, readExclusion);
 }
 
 function readExclusion(type: object): Exclusion | undefined {

@@ -4,6 +4,7 @@ import { toJsonText } from '../../../../lib/core/payload/json-limits.js';
 
 describe('an instance that becomes {}', () => {
   class Money {
+    // eslint-disable-next-line no-restricted-syntax -- the test needs a real private field
     #cents = 1999;
     get cents() {
       return this.#cents;

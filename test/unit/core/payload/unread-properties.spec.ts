@@ -11,6 +11,7 @@ const refusal = (path: string) => ({ issues: [{ path, message: expect.stringCont
 
 class Box {
   kind = 'box';
+  // eslint-disable-next-line no-restricted-syntax -- the test needs a real private field
   #content: unknown;
   constructor(content: unknown) {
     this.#content = content;
