@@ -84,7 +84,7 @@ function add(members, name, line) {
 const modifiers = /^(?:(?:public|protected|static|abstract|override|readonly|declare|get) )+/;
 
 function nameOfMember(line) {
-  return /^['"]?([\w$]+)/.exec(line.replace(modifiers, ''))?.[1] ?? line;
+  return /^['"]?([\w$-]+)/.exec(line.replace(modifiers, ''))?.[1] ?? line;
 }
 
 /**
@@ -107,7 +107,7 @@ function textOf(node) {
 }
 
 function isOptional(line) {
-  return /^['"]?[\w$]+['"]?\?/.test(line);
+  return /^['"]?[\w$-]+['"]?\?/.test(line);
 }
 
 function parse(text) {
@@ -142,7 +142,7 @@ function typesThatUsersMake({ exports }) {
 function findNarrowed(changed, now, file, options) {
   if (changed.length === 0) return [];
   const declare = (side, lines) =>
-    `interface ${side} { ${[...new Set(lines)].map((line, at) => line.replace(/^['"]?[\w$]+['"]?/, `it${at}`)).join('; ')} }`;
+    `interface ${side} { ${[...new Set(lines)].map((line, at) => line.replace(/^['"]?[\w$-]+['"]?/, `it${at}`)).join('; ')} }`;
   const declarations = changed.map((item, at) => {
     const parts = [...item.generics.map(declareParameter), declare('Before', item.before), declare('Now', item.now)];
     return `namespace Change${at} { ${parts.join('\n')} }`;
