@@ -74,7 +74,7 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
     await card.getByRole('link', { name: 'Older' }).hover();
     server.list = { items: [item(7), item(6)] };
     await card.getByRole('link', { name: 'Older' }).click();
-    await shows(card, /2 older of 5 Newest Payload of 7/i);
+    await shows(card, /2 older of 5 Newest Dead letter 7 /i);
     await go('group=other');
     await shows(card, /^Error: boom Replay .*Event Error State .*Newest 2 of 2/i);
   });
