@@ -40,7 +40,7 @@ const delayedEventTests = [
 const peerTests = [
   ...selectProjects('unit', 'contract-jetstream'),
   'test/unit/asyncapi/create-document.spec.ts',
-  'test/unit/broker/store/lmdb/import-store.spec.ts',
+  'test/unit/broker/store/file/lmdb-import.spec.ts',
   'test/unit/core/payload/contract-rules.spec.ts',
   'test/unit/drivers/jetstream/connection',
   'test/unit/telemetry',

@@ -1,7 +1,7 @@
 import { StoreCorruptError } from '../../base/errors.js';
-import { importStore } from '../lmdb/import-store.js';
-import { assertNoLog, inspectLmdbFile, lmdbFile, writeMarker } from '../lmdb/lmdb-marker.js';
-import type { LmdbPackage } from '../lmdb/lmdb-rows.js';
+import { importStore } from './lmdb-import.js';
+import { assertNoLog, inspectLmdbFile, lmdbFile, writeMarker } from './lmdb-marker.js';
+import type { LmdbPackage } from './lmdb-rows.js';
 import type { StoreReport } from '../store.js';
 import { databaseFile } from './database.js';
 import type { Database } from './database.js';

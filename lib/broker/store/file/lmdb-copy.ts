@@ -1,5 +1,5 @@
-import { parseClient } from '../file/tables.js';
-import type { Tables } from '../file/tables.js';
+import { parseClient } from './tables.js';
+import type { Tables } from './tables.js';
 import type { ChannelStore, ServerRecord, SubscriptionRecord } from '../store.js';
 import type { LmdbRows } from './lmdb-rows.js';
 

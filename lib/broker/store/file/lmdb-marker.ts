@@ -2,8 +2,8 @@ import { open, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { inflateSync } from 'node:zlib';
 import { StoreCorruptError } from '../../base/errors.js';
-import { syncDirectory } from '../file/store-directory.js';
-import { getFileSize } from './data-file-check.js';
+import { syncDirectory } from './store-directory.js';
+import { getFileSize } from './lmdb-file-check.js';
 
 /** The data file of format versions 1 and 2. In version 3, the marker has this name. */
 export const lmdbFile = 'broker.mdb';

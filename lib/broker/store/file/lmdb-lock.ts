@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { open, readdir, realpath, rm } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
-import { StoreLockedError } from '../file/store-locked.error.js';
+import { StoreLockedError } from './store-locked.error.js';
 
 const socketPrefix = 'broker.lock.';
 

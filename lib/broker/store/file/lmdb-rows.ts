@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
-import { findDamage } from './data-file-check.js';
-import { readLog } from './read-log.js';
+import { findDamage } from './lmdb-file-check.js';
+import { readLog } from './lmdb-log.js';
 
 /** The part of the package `lmdb` that the import uses. It is declared here because the package is optional. */
 export interface LmdbPackage {
