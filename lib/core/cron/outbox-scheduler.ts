@@ -17,8 +17,8 @@ import { createOccurrence } from './occurrence.js';
 /**
  * Computes the due times of the schedules in an outbox.
  *
- * A schedule stores its first unpublished due time. Whoever finds that in the past, the relay or a transaction that changes
- * the schedule, adds the occurrence to the outbox and moves the due time in one transaction. Of several missed due times,
+ * A schedule stores its first unpublished due time. If that has passed, the relay or a transaction that changes the
+ * schedule adds the occurrence to the outbox and moves the due time, atomically. Of several missed due times,
  * only the latest is published.
  */
 export class OutboxScheduler {
