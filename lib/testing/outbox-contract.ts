@@ -36,10 +36,7 @@ export function outboxContract(make: () => StanEventStore | Promise<StanEventSto
       if (schedules !== undefined) await check(toScheduleFixture(fixture, schedules));
       else
         await fixture.outbox.round(async (round) =>
-          ok(
-            !('fireSchedules' in round) || round.fireSchedules === undefined,
-            'the outbox has fireSchedules(), but no schedules',
-          ),
+          ok(round.fireSchedules === undefined, 'the outbox has fireSchedules(), but no schedules'),
         );
     },
   }));

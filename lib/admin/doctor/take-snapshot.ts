@@ -179,7 +179,9 @@ export async function readStore(store: Store, failures: Failures): Promise<Store
     return found;
   });
   const overdueSchedules =
-    (outboxes && (await store.read(async ({ schedules }) => schedules?.findOverdue(now - maxOutboxAgeMs)))) ?? [];
+    outboxes === undefined
+      ? []
+      : await store.read(async ({ schedules }) => schedules?.findOverdue(now - maxOutboxAgeMs) ?? []);
   // A database may have only an outbox, or a role that may read nothing else.
   const [parkedCount, entities = []] =
     (await failures.attempt('parked', store.name, () =>

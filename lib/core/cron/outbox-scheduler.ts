@@ -9,6 +9,7 @@ import type {
   OutboxSchedules,
 } from '../store/outbox-schedules.js';
 import type { NewOutboxEvent, OutboxRound } from '../store/outbox-store.js';
+import { systemClock } from '../util/clock.js';
 import { WarningFilter } from '../util/warning-filter.js';
 import { getPublishingSchedule, toFieldValue } from './cron-event.js';
 import { CronSchedule } from './cron-schedule.js';
@@ -83,12 +84,12 @@ export class OutboxScheduler {
     const now = this.setup.now();
     let isCutShort = false;
     const plan = async (due: readonly OutboxScheduleInfo[]): Promise<OutboxFiring[]> => {
-      const endMs = performance.now() + maxPlanMs;
+      const endMs = systemClock.nowMs() + maxPlanMs;
       const firings: OutboxFiring[] = [];
       // Evaluating an expression costs more than storing its event, and customers share a few popular ones.
       const known = new Map<string, DueTimes>();
       for (const schedule of due) {
-        isCutShort = firings.length > 0 && performance.now() > endMs;
+        isCutShort = firings.length > 0 && systemClock.nowMs() > endMs;
         if (isCutShort) break;
         const cron = await this.parseStored(schedule);
         if (cron === undefined) {

@@ -108,7 +108,10 @@ export class MongoOutboxRound<Session> implements OutboxRound {
         firings[index] === undefined ? [] : { schedule, ...firings[index] },
       );
       const updates = fired.map(({ schedule: { _id }, occurrence, nextMs }) => ({
-        updateOne: { filter: { _id }, update: { $set: { dueAtMs: nextMs, ...(occurrence && { addedAtMs: nextMs }) } } },
+        updateOne: {
+          filter: { _id },
+          update: { $set: { dueAtMs: nextMs, ...(occurrence !== undefined && { addedAtMs: nextMs }) } },
+        },
       }));
       const added = fired.flatMap(({ schedule, occurrence }) =>
         occurrence === undefined ? [] : toOccurrenceDocument(schedule, occurrence),

@@ -238,10 +238,7 @@ describe('StanContext.getDueAt()', () => {
     (fields) => {
       const message = { subject: 'a', sequence: 1, timestampNs: 1, data: Buffer.from('1') };
       const info = { handler: 'h', service: 's', clientId: 'c', deliveries: 1, error: new Error('failed') };
-      const deadLetter = createDeadLetter(
-        { ...message, headerText: `stan-headers/1?${fields}` } as never,
-        info as never,
-      );
+      const deadLetter = createDeadLetter({ ...message, headerText: `stan-headers/1?${fields}` } as never, info);
       expect(findDueTime(originalHeaderText(deadLetter))).toBe(86_400_000);
     },
   );

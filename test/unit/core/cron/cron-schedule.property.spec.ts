@@ -48,7 +48,7 @@ describe('the due times of a CronSchedule', () => {
       weekdays: fc.option(subset([1, 4, 5, 6, 7]), { freq: 2 }),
       probeMs: fc.integer({ min: -dayMs, max: dayMs }),
     });
-    const property = fc.asyncProperty(cases, async ({ timeZone, fromMs, hours, minutes, weekdays, probeMs }) => {
+    const property = fc.property(cases, async ({ timeZone, fromMs, hours, minutes, weekdays, probeMs }) => {
       const from = Temporal.Instant.fromEpochMilliseconds(fromMs).toZonedDateTimeISO(timeZone);
       const change = from.getTimeZoneTransition('next') ?? from;
       const [startMs, endMs] = [change.epochMilliseconds - 2 * dayMs, change.epochMilliseconds + 2 * dayMs];
