@@ -30,6 +30,12 @@ const errors = {
 const reason = { reason: 'no funds' };
 const other = defineRequests({ 'card.check': { errors } });
 
+interface StartOptions {
+  readonly sides?: string;
+  readonly createFilter?: (create) => object;
+  readonly telemetry?: ReturnType<typeof openTelemetry>;
+}
+
 const getError = (reply: Promise<unknown>) => reply.then(expect.unreachable, (error: unknown) => error);
 const raise = (error: unknown) => {
   throw error;
@@ -37,7 +43,8 @@ const raise = (error: unknown) => {
 
 contract('declared errors of requests', (t) => {
   /** `respond` gets the contract's `error()` for its subject. `sides` are those that have the contract. */
-  async function start(respond, { sides = 'both', createFilter = undefined, telemetry = undefined } = {}) {
+  async function start(respond, options: StartOptions = {}) {
+    const { sides = 'both', createFilter, telemetry } = options;
     const subject = fresh('charge');
     const requests = defineRequests({ [subject]: { reply: payload<unknown>(), errors } });
     const create = (code, data) => requests.error(subject, code, data);
@@ -53,7 +60,7 @@ contract('declared errors of requests', (t) => {
 
   it.each([
     ['throws', raise],
-    ['rejects with', (error) => Promise.reject(error)],
+    ['rejects with', (error: Error) => Promise.reject(error)],
     ['returns', (error) => error],
     ['fails its observable with', (error) => throwError(() => error)],
   ])('give the caller an Error, and log nothing, if the handler %s one', async (_, fail) => {
