@@ -1,5 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 import type { HandlerDelivery } from '../core/delivery/run.js';
+import { currentRunEmits } from '../nest/client/run-emits.js';
 import { untilHandled } from '../nest/handlers/until-handled.js';
 import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';
@@ -29,7 +30,10 @@ export function watchHandlers(server: ServerStan, watcher: HandlerWatcher): void
   server.on('parked', ({ subject, sequence }) => watcher.skipped(subject, sequence, 'parked, since it came early'));
 }
 
-/** A run is reported at once, unless the server decides its outcome: in a transaction of the event store, or after an abort. */
+/**
+ * A run is reported at once, unless the server decides its outcome: in a transaction of the event store, after an abort, or
+ * if it has ignored an `emit()`.
+ */
 class HandlerRuns {
   private readonly begun = new Set<string>();
   /** Events whose latest run has thrown, which was reported already. */
@@ -57,7 +61,9 @@ class HandlerRuns {
         } else this.undecided.set(delivery, { key, data, context });
         throw error;
       }
-      if (transaction === undefined && delivery.abortedBy === undefined) this.watcher.handled(data, context);
+      const waitsForEmits = currentRunEmits.getStore()?.isEmpty === false;
+      if (transaction === undefined && delivery.abortedBy === undefined && !waitsForEmits)
+        this.watcher.handled(data, context);
       else this.undecided.set(delivery, { key, data, context });
       return undefined;
     };
@@ -74,7 +80,7 @@ class HandlerRuns {
     }
   }
 
-  /** Reports a failure before the handler ran, or of its commit. */
+  /** Reports a failure before the handler ran, or of its commit or its emits. */
   reportError(subject: string, sequence: number, error: unknown): void {
     const key = toKey({ subject, sequence });
     if (!this.begun.has(key)) this.watcher.rejected(subject, sequence, error);

@@ -24,7 +24,7 @@ export interface DeliveryPipelineSetup {
   readonly decode: (message: DriverMessage) => unknown;
   /**
    * Runs the handler, and rejects if it fails. Resolves with `skipped` if the handler did not need to run, or with
-   * `left` to have the event redelivered without a failure. Returns undefined if the handler finished synchronously.
+   * `left` to have the event redelivered without a failure. Returns undefined if there is nothing to wait for.
    */
   readonly handle: (data: unknown, run: Run) => Promise<unknown> | undefined;
   readonly classifier: FailureClassifier;

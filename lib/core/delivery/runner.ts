@@ -66,7 +66,7 @@ export class Runner implements RunHost {
     return this.context.runInAsyncScope(createContext).runInAsyncScope(work, undefined, argument);
   }
 
-  /** Hot path: not an async function, and creates no promise for a synchronous handler. */
+  /** Hot path: not an async function, so it adds no promise of its own. */
   private readonly decodeAndHandle = (run: Run): void => {
     const { event } = run;
     if (this.deadLetterIfRequested(run)) return;

@@ -10,6 +10,11 @@ export class RunEmits {
   private isClosed = false;
   private onSettled: (() => void) | undefined = undefined;
 
+  /** Whether the outcome of the run depends on no event so far. */
+  get isEmpty(): boolean {
+    return this.open === undefined || this.open.size === 0;
+  }
+
   /** Returns false once the handler has returned: a timer or a queue that it has started is not part of its run. */
   add(event: object): boolean {
     if (this.isClosed) return false;

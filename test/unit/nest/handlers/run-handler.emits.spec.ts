@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { ClientStan } from 'nestjs-stan';
-import { map } from 'rxjs';
+import { catchError, concatWith, EMPTY, map, NEVER, timeout } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { listenerFor } from '../../../support/contract.js';
@@ -38,6 +38,11 @@ describe.each<[string, (client: ClientStan) => unknown]>([
   ['is ignored', (client) => void emit(client)],
   ['has a subscriber without an error callback', (client) => void emit(client).subscribe()],
   ['is piped, but never subscribed to', (client) => void emit(client).pipe(map(String))],
+  ['is piped to a subscriber without an error callback', (client) => void emit(client).pipe(map(String)).subscribe()],
+  [
+    'is piped twice to such a subscriber',
+    (client) => void emit(client).pipe(map(String)).pipe(map(String)).subscribe(String),
+  ],
   ['is returned in an array', (client) => [emit(client)]],
   ['follows an await', (client) => Promise.resolve().then(() => void emit(client))],
 ])('an emit() that %s', (_, handle) => {
@@ -96,6 +101,31 @@ describe('a run', () => {
 
   it.each<[string, (client: ClientStan) => unknown]>([
     ['a subscriber with an error callback', (client) => void emit(client).subscribe({ error: () => undefined })],
+    [
+      'such a subscriber after pipe()',
+      (client) =>
+        void emit(client)
+          .pipe(map(String))
+          .subscribe({ error: () => undefined }),
+    ],
+    [
+      'a pipeline that catches its error',
+      (client) =>
+        void emitInvalid(client)
+          .pipe(catchError(async () => settled()))
+          .subscribe(),
+    ],
+    [
+      'a pipeline that stops waiting',
+      (client) =>
+        void emit(client)
+          .pipe(
+            timeout(1),
+            catchError(() => EMPTY),
+          )
+          .subscribe(),
+    ],
+    ['a pipeline that is unsubscribed', (client) => emit(client).pipe(map(String)).subscribe().unsubscribe()],
     ['a caught emitAsync()', (client) => void client.emitAsync('invoiced', {}).catch(() => undefined)],
     [
       'an await that follows its failure',
@@ -117,6 +147,21 @@ describe('a run', () => {
   ])('leaves an event to %s', async (_, handle) => {
     const { deliver, expectOutcomes } = await start(handle);
     await deliver();
+    await expectOutcomes('handled');
+  });
+
+  it('fails with the error of a pipeline that has no error callback', async () => {
+    const { deliver, expectOutcomes } = await start((client) => void emit(client).pipe(timeout(1)).subscribe());
+    await deliver();
+    await expectOutcomes('Timeout has occurred');
+  });
+
+  it('does not wait for the rest of a pipeline once its event is stored', async () => {
+    const { attempts, deliver, expectOutcomes } = await start(
+      (client) => void emit(client).pipe(concatWith(NEVER)).subscribe(),
+    );
+    await deliver();
+    attempts[0].ack();
     await expectOutcomes('handled');
   });
 
