@@ -238,7 +238,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
     this.clock = clock;
   }
 
-  /** Makes the test's clock stop for schedules that an earlier app or another process has saved. */
+  /** Makes the test's clock stop for schedules that an earlier app has saved. */
   private async stopAtNextSchedule(afterMs: number): Promise<void> {
     const schedules = this.opened?.store.schedules;
     if (schedules === undefined || this.clock.stopAt === undefined || this.stopping !== undefined) return;

@@ -32,3 +32,22 @@ it("the harness relays the events of its process, also after a restart, and leav
   expect(harness.facts('emitted', 'placed').map(({ data }) => data)).toEqual(['first', 'second']);
   expect(await real.stats(Date.now())).toMatchObject({ waiting: 1, later: 1 });
 });
+
+it("the harness fires the schedules of its process, and leaves a real service's alone", async () => {
+  const store = new PostgresEventStore(fromPg(postgres.pool), { schema: postgres.schema() });
+  const real = store.openOutbox('orders', () => undefined).schedules;
+  @Module({ imports: [StanModule.forRoot({ service: 'orders', store, outbox: true })] })
+  class AppModule {}
+  const harness = await StanTestHarness.start({ module: AppModule, timeoutMs: 20_000 });
+  cleanUpAfterTest(() => harness.close());
+  const name = { subject: 'report', id: 'hourly' };
+  const schedule = { ...name, headerText: '', payload: Buffer.from('"real"'), ttlMs: undefined, dueAtMs: Date.now() };
+  await store.transaction((tx) => real.save(tx, [schedule]));
+  await store.transaction((tx) =>
+    harness.get(StanOutbox).add(tx, 'report', 'own', { id: 'hourly', cron: '0 * * * *' }),
+  );
+
+  await harness.advance('1h');
+  expect(new Set(harness.facts('emitted', 'report').map(({ data }) => data))).toEqual(new Set(['own']));
+  expect(await store.transaction((tx) => real.get(name, { tx }))).toEqual(schedule);
+});

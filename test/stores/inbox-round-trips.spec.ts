@@ -21,6 +21,14 @@ describe('inbox with pg', () => {
     expect(await readIds()).toEqual(['a']);
   });
 
+  it.each([true, false])('takes 3 round trips for a wildcard handler with pipeline: %s', async (pipeline) => {
+    const { handle, wire } = await createInbox({ config: { pipeline }, subject: '*' });
+    expect(await handle('a')).toBeUndefined();
+    expect(wire.roundTrips).toBe(3);
+    expect(await handle('a')).toBe('skipped');
+    await expect(handle('a', fail, 'paid')).rejects.toMatchObject({ code: 'STAN_REUSED_EVENT_ID' });
+  });
+
   it('autocommits neither the record nor another statement after a BEGIN that failed', async () => {
     // Like a BEGIN that is cancelled: the connection is then idle, and runs the next statement.
     const onConnect = (client) => {
@@ -93,11 +101,11 @@ describe('inbox with pg', () => {
     expect(await readIds()).toEqual(['tenant/a']);
   });
 
-  it('writes no record if a subclass has replaced recordInbox()', async () => {
+  it.each(['created', '*'])('writes no record for %s if a subclass has replaced recordInbox()', async (subject) => {
     class OwnInbox extends PostgresEventStore {
       override recordInbox = async () => true;
     }
-    const { handle, readIds } = await createInbox({ Store: OwnInbox });
+    const { handle, readIds } = await createInbox({ Store: OwnInbox, subject });
     await handle('a');
     expect(await readIds()).toEqual([]);
   });
@@ -131,6 +139,7 @@ const fail = () => Promise.reject(failure);
 async function createInbox({
   config = {},
   onConnect,
+  subject = 'created',
   Store = PostgresEventStore,
   wrapAdapter = (sql) => sql,
   wrapStore = (store) => store,
@@ -156,14 +165,15 @@ async function createInbox({
     onConnect?.(client);
   });
   const store = wrapStore(new Store(wrapAdapter(fromPg(pool)), { schema }));
-  const handler = { name: 'handle', service: 'orders', subject: 'created', run: ({ work }, _, tx) => work(tx) };
+  const handler = { name: 'handle', service: 'orders', subject, run: ({ work }, _, tx) => work(tx) };
   const gate = new InboxGate({ store, emit: () => undefined }, handler, { id: ({ id }) => id });
-  const delivery = { message: { subject: 'created', sequence: 1, redeliveryCount: 0, data: Buffer.from('{}') } };
+  const message = { sequence: 1, redeliveryCount: 0, data: Buffer.from('{}') };
   return {
     pool,
     schema,
     wire,
-    handle: (id: string, work = async (_tx): Promise<unknown> => undefined) => gate.handle({ id, work }, delivery),
+    handle: (id: string, work = async (_tx): Promise<unknown> => undefined, sentTo = 'created') =>
+      gate.handle({ id, work }, { message: { ...message, subject: sentTo }, source: {} }),
     readIds: async () => (await postgres.pool.query(`SELECT * FROM ${schema}.inbox`)).rows.map((row) => row.message_id),
   };
 }

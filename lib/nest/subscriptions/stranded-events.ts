@@ -16,6 +16,8 @@ export class StrandedEvents {
   /** By consumer, the `version.stream` of each handler. */
   private readonly streams = new Map<string, Set<string | undefined>>();
   private found: readonly Problem[] = [];
+  /** The start, or the last check that found events. */
+  private quietSinceMs = 0;
 
   constructor(
     private readonly context: ServerContext,
@@ -24,7 +26,7 @@ export class StrandedEvents {
     // A failed check changes nothing. If a handler needs the store, its gate reports the outage.
     this.checks = new PeriodicTask({
       clock: context.clock,
-      intervalMs: () => (this.found.length === 0 ? intervalMs : recheckMs),
+      intervalMs: () => this.getIntervalMs(),
       run: () => this.check(),
     });
     problems.watch(() => this.found);
@@ -37,12 +39,19 @@ export class StrandedEvents {
       for (const consumer of [service, podName])
         this.streams.getOrInsert(consumer, new Set()).add(options.version?.stream);
     }
+    this.quietSinceMs = this.context.clock.nowMs();
     this.checks.start();
     void this.checks.runNow();
   }
 
   stop(): void {
     this.checks.stop();
+  }
+
+  /** The previous release may park events while a deploy lasts. The pauses double, so that an idle database stays idle. */
+  private getIntervalMs(): number {
+    if (this.found.length > 0) return recheckMs;
+    return Math.min(Math.max(minIntervalMs, this.context.clock.nowMs() - this.quietSinceMs), maxIntervalMs);
   }
 
   private async check(): Promise<void> {
@@ -62,11 +71,11 @@ export class StrandedEvents {
       }
     }
     if (this.found.length === 0) for (const problem of found) this.context.events.log.warn(describeProblem(problem));
+    if (found.length > 0) this.quietSinceMs = this.context.clock.nowMs();
     this.found = found;
   }
 }
 
-/** Instances of the previous release may park events after this one has started. */
-const intervalMs = 60_000;
+const [minIntervalMs, maxIntervalMs] = [60_000, 24 * 3_600_000];
 
 const recheckMs = 5_000;

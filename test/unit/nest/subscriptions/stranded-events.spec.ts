@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { ServerStan, StanModule, StanParked } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { listenerFor } from '../../../support/contract.js';
 import { ticketVersions } from '../../../support/versioned-service.js';
@@ -43,4 +43,14 @@ it('an event that is parked later is reported only by an instance of its group t
   const instances = [await deploy(store, {}), await deploy(store, {}, 'search'), await parkEvent(store)];
   for (const { harness } of instances) await harness.advance('61s');
   await eventually(() => expect(instances.map(({ problems }) => problems().length)).toEqual([1, 0, 0]));
+});
+
+it('a service without parked events checks for them less and less often', async () => {
+  const store = new MemoryEventStore();
+  const checks = vi.spyOn(store, 'parkedByStream');
+  const { harness } = await deploy(store, {});
+  await harness.advance('30m');
+  checks.mockClear();
+  for (let step = 0; step < 5; step += 1) await harness.advance('2m');
+  expect(checks.mock.calls.length).toBeLessThanOrEqual(1);
 });
