@@ -206,6 +206,34 @@ function workEndToEnd(create: () => Database): void {
         expect(await admin.schedules.run({ subject: 'report', id: hidden.id })).toMatchObject({ done: 1 });
       });
 
+      it('StanAdmin hides a redacted id in occurrences and delayed events, whose actions accept its alias', async () => {
+        const { store } = create();
+        const { save, outbox, subject } = await start(store, { outboxRelay: false });
+        const tenant = 'ann@example.com';
+        await save([tenant]);
+        await store.transaction(async (tx) => {
+          await outbox.add(tx, subject, { tenant }, { id: `remind-${tenant}`, delayMs: 3_600_000 });
+          await outbox.add(tx, subject, { tenant }, { id: 'e1', key: 'order-1' });
+          await outbox.add(tx, subject, { tenant }, { id: 'e2', key: tenant });
+        });
+        const { url: servers, clusterId, monitoringUrl: monitoring } = t.broker;
+        const payload = (data: Buffer) => Buffer.from(String(data).replace(tenant, '[redacted]'));
+        const redact = { payload, headers: (all) => all, isStrict: true };
+        const admin = new StanAdmin({ servers, clusterId, monitoring, stores: [store], redact });
+        cleanUpAfterTest(() => admin.close());
+        await admin.schedules.run({ subject, id: tenant });
+
+        const find = async (query: object) => (await admin.events({ subject, ...query })).outbox;
+        const [{ items }, delayed] = [await admin.outbox.list(), await admin.delayed.list({ service: 'reports' })];
+        const alias = expect.stringMatching(/^\[redacted \w{8}\]$/);
+        expect(items.map(({ id }) => id).sort()).toEqual([alias, alias, 'e1', 'e2']);
+        expect(JSON.stringify([items, delayed, await find({ where: 'tenant=[redacted]' })])).not.toContain(tenant);
+        expect([await find({ id: `remind-${tenant}` }), await find({ key: tenant })]).toEqual([[], []]);
+        expect(await find({ key: 'order-1' })).toMatchObject([{ id: 'e1', headers: { key: 'order-1' } }]);
+        expect(await admin.outbox.discard({ subject, id: delayed.items[0].id })).toMatchObject({ done: 1 });
+        expect(await outbox.stats()).toMatchObject({ waiting: 3, later: 0 });
+      });
+
       it('doctor reports the overdue schedules of a renamed service, which run once they are moved', async () => {
         const { store, flags, makeDue, move } = create();
         const renamed = await start(store, { service: 'new-name' });

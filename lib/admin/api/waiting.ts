@@ -26,6 +26,7 @@ export interface WaitingPage<Item> extends Page<Item> {
 export interface OutboxItem {
   readonly service: string;
   readonly subject: string;
+  /** An id that `redact` hides becomes an alias, which `retry()` and `discard()` accept. */
   readonly id: string;
   /** `later`: a delayed event that is not due yet. */
   readonly state: 'waiting' | 'refused' | 'later';

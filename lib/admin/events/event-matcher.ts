@@ -33,24 +33,30 @@ export class EventMatcher {
     this.field = value === undefined ? undefined : { path: path.trim(), matches: createMatcher(value, where) };
   }
 
-  get needsPayload(): boolean {
-    return this.field !== undefined;
+  /** Whether the payload of an event with these stored headers is worth reading. */
+  mayMatch(headerText: string): boolean {
+    return this.field !== undefined || this.hasStoredHeader(headerText);
   }
 
   matches({ data, headerText }: { readonly data: Buffer; readonly headerText: string }): boolean {
     return this.matchesAll || this.matchesHeaders(headerText, data) || this.matchesPayload(data);
   }
 
-  matchesHeaders(headerText: string, data?: Buffer): boolean {
+  private hasStoredHeader(headerText: string): boolean {
     if (this.header === undefined) return false;
     const [name, value] = this.header;
     const stored = decodeHeaders(headerText).get(name);
+    return stored === value || (stored !== undefined && isKeyAlias(value));
+  }
+
+  private matchesHeaders(headerText: string, data: Buffer): boolean {
     // Compare the stored value first, which needs no redaction of the payload.
-    if (stored !== value && !(stored !== undefined && isKeyAlias(value))) return false;
+    if (this.header === undefined || !this.hasStoredHeader(headerText)) return false;
+    const [name, value] = this.header;
     return this.view.headers(headerText, this.view.mask(data, headerText))[name] === value;
   }
 
-  matchesPayload(stored: Buffer): boolean {
+  private matchesPayload(stored: Buffer): boolean {
     const data = this.field === undefined ? undefined : this.view.data(stored);
     if (this.field === undefined || data === undefined) return false;
     const payload = readPayload(data);

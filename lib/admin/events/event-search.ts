@@ -195,19 +195,25 @@ export class EventSearch {
     const matcher = new EventMatcher(this.query, view);
     // The query by id also finds events beyond those that are searched one by one.
     const byId = id === undefined ? [] : ((await listOutbox(store, { subject, id }, maxOutboxEvents)) ?? []);
-    const matches = new Map(byId.map((entry) => [entry.ref, entry]));
+    const matches = new Map<string, OutboxItem>();
+    for (const entry of byId) {
+      const mask = await this.context.masks.readOutbox(store, entry);
+      // A match of an id that `redact` hides would reveal it.
+      if (mask?.id(entry.id) === entry.id) matches.set(entry.ref, toOutboxItem(entry, view, mask));
+    }
     const entries = (await listOutbox(store, { subject }, maxOutboxEvents + 1)) ?? [];
     for (const [index, entry] of entries.entries()) {
       if (index === maxOutboxEvents || this.deadline.isOver) {
         this.warnings.push(`searched only the first ${index} events in the outbox`);
         break;
       }
-      if (matcher.matchesHeaders(entry.headerText)) matches.set(entry.ref, entry);
-      if (matches.has(entry.ref) || !matcher.needsPayload) continue;
+      const { ref, headerText } = entry;
+      if (matches.has(ref) || !matcher.mayMatch(headerText)) continue;
       const data = await store.read(({ outbox }) => outbox.readPayload(entry));
-      if (data !== undefined && matcher.matchesPayload(data)) matches.set(entry.ref, entry);
+      if (data !== undefined && matcher.matches({ data, headerText }))
+        matches.set(ref, toOutboxItem(entry, view, view.mask(data, headerText)));
     }
-    return [...matches.values()].map((entry) => toOutboxItem(entry, view));
+    return [...matches.values()];
   }
 
   private async searchDelayed(subject: string | undefined): Promise<DelayedItem[]> {
@@ -220,8 +226,10 @@ export class EventSearch {
     let searched = 0;
     try {
       if (id !== undefined && subject !== undefined)
-        for await (const event of listSchedules(api, { subject, id }))
-          matches.set(event.sequence, toDelayedItem(event, view));
+        for await (const event of listSchedules(api, { subject, id })) {
+          const item = toDelayedItem(event, view);
+          if (item.id === event.id) matches.set(event.sequence, item);
+        }
       for await (const event of listSchedules(api, { subject })) {
         if (
           searched >= Math.min(maxDelayedEvents, limits.searchedEvents) ||

@@ -23,6 +23,11 @@ export class EventMask {
     return text === undefined ? text : (this.values?.replace(text) ?? text);
   }
 
+  /** For an id by which actions select an event. */
+  id(id: string): string {
+    return this.text(id) === id ? id : toKeyAlias(id);
+  }
+
   /** For a message, a stack or a cause. */
   error<Text extends string | undefined>(text: Text): Text | string {
     const { redact, values } = this;

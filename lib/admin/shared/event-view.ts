@@ -42,9 +42,13 @@ export class EventView {
     return this.redact?.hidesPayloads === true;
   }
 
-  /** Whether a mask depends on the payload of its event. */
+  get isRedacting(): boolean {
+    return this.redact !== undefined;
+  }
+
+  /** Whether the masking of keys and errors depends on the payload of their event. */
   get needsPayloads(): boolean {
-    return this.redact !== undefined && !this.hidesPayloads;
+    return this.isRedacting && !this.hidesPayloads;
   }
 
   /** @param data - the stored payload, if it is available */

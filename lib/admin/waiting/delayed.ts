@@ -6,8 +6,7 @@ import type { AdminContext } from '../shared/context.js';
 import { Deadline } from '../shared/deadline.js';
 import type { EventView } from '../shared/event-view.js';
 import { Failures } from '../shared/failures.js';
-import { toIsoTime } from '../shared/format.js';
-import { listOutbox, waitingRules } from './outbox.js';
+import { listOutbox, readOutboxItems, waitingRules } from './outbox.js';
 
 export class Delayed implements Api.StanAdminDelayed {
   constructor(private readonly context: AdminContext) {}
@@ -27,15 +26,15 @@ export class Delayed implements Api.StanAdminDelayed {
     const page = is.slicePage(entries, query);
     let { next } = page;
     let sources = lists.length;
-    const items = page.items.map(
-      ({ id, bytes, headerText, addedAtMs, dueAtMs = addedAtMs, ...entry }): Api.DelayedItem => ({
+    const items = (await readOutboxItems(this.context, page.items, failures)).map(
+      ({ id, bytes, dueAt = '', headers, ...item }): Api.DelayedItem => ({
         source: 'outbox',
-        service: entry.service,
-        subject: entry.subject,
+        service: item.service,
+        subject: item.subject,
         id,
         bytes,
-        dueAt: toIsoTime(dueAtMs),
-        headers: view.headers(headerText),
+        dueAt,
+        headers,
       }),
     );
     if (next === undefined && service === undefined) {

@@ -3,10 +3,13 @@ import { isObject } from '../../core/options/rules.js';
 import type { OutboxEntry, OutboxFilter, OutboxSnapshot } from '../../core/store/outbox-admin.js';
 import type { OutboxStats } from '../../core/store/outbox-store.js';
 import { formatCount } from '../../core/util/format.js';
+import { inParallel } from '../../core/util/in-parallel.js';
 import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';
 import type { AdminContext } from '../shared/context.js';
+import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
+import type { EventMask } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
 import { Failures } from '../shared/failures.js';
 import { toIsoTime } from '../shared/format.js';
@@ -17,10 +20,9 @@ export class Outbox implements Api.StanAdminOutbox {
 
   async list(query: Api.WaitingQuery = {}): Promise<Api.WaitingPage<Api.OutboxItem>> {
     is.assertArguments('outbox.list', query, waitingRules);
-    const { stores, view } = this.context;
     const { service, subject } = query;
     const failures = new Failures();
-    const found = await failures.readStores(stores, (store) =>
+    const found = await failures.readStores(this.context.stores, (store) =>
       listOutbox(store, { service, subject }, is.countNeeded(query)),
     );
     if (found.length === 0) failures.throwIfAny();
@@ -29,7 +31,7 @@ export class Outbox implements Api.StanAdminOutbox {
       .flat()
       .sort((one, other) => isRefused(other) - isRefused(one) || one.addedAtMs - other.addedAtMs);
     const page = is.slicePage(entries, query);
-    const items = page.items.map((entry) => toOutboxItem(entry, view));
+    const items = await readOutboxItems(this.context, page.items, failures);
     return { ...page, items, sources: found.length, unavailable: failures.list };
   }
 
@@ -37,10 +39,9 @@ export class Outbox implements Api.StanAdminOutbox {
     is.assertRequest('outbox.retry', request, filterRules, isObject(request) && 'id' in request ? itemKeys : []);
     const { service, subject, id } = request;
     let done = 0;
+    const filter = await this.resolveAlias({ service, subject, id });
     for (const store of this.context.stores)
-      done += await store.write(async ({ outbox }) =>
-        (await outbox.exists()) ? outbox.retry({ service, subject, id }) : 0,
-      );
+      done += await store.write(async ({ outbox }) => ((await outbox.exists()) ? outbox.retry(filter) : 0));
     if (done === 0 && id !== undefined)
       throw new AdminError('STAN_NOT_FOUND', `the outbox has no refused event with the id "${id}"`);
     return { done, remaining: 0, warnings: [] };
@@ -50,17 +51,15 @@ export class Outbox implements Api.StanAdminOutbox {
     const rules = { ...filterRules, id: is.required(is.text), confirm: is.callback };
     is.assertRequest('outbox.discard', request, rules, itemKeys);
     const { service, subject, id, confirm } = request;
-    const matches: { readonly store: Store; readonly entry: OutboxEntry }[] = [];
-    for (const store of this.context.stores)
-      for (const entry of (await listOutbox(store, { service, subject, id }, 100)) ?? [])
-        matches.push({ store, entry });
+    const matches = await this.find(await this.resolveAlias({ service, subject, id }), 100);
     const missing = new AdminError(
       'STAN_NOT_FOUND',
       `the outbox has no event with the id "${id}"; it may have been published or rescheduled`,
     );
-    if (matches[0] === undefined) throw missing;
-    const { store, entry } = matches[0];
-    if (matches.some((other) => other.entry.service !== entry.service || other.entry.subject !== entry.subject)) {
+    const [entry] = matches;
+    if (entry === undefined) throw missing;
+    const { store } = entry;
+    if (matches.some((other) => other.service !== entry.service || other.subject !== entry.subject)) {
       const describe = (names: string): string =>
         `several events have the id "${id}": choose one with ${names}; nothing was changed`;
       throw new AdminError('STAN_REJECTED', describe('service and subject'), {
@@ -70,7 +69,8 @@ export class Outbox implements Api.StanAdminOutbox {
     if (confirm !== undefined) {
       const payload = await store.read(({ outbox }) => outbox.readPayload(entry));
       if (payload === undefined) throw missing;
-      await confirm(toOutboxItem(entry, this.context.view), payload);
+      const { view } = this.context;
+      await confirm(toOutboxItem(entry, view, view.mask(payload, entry.headerText)), payload);
     }
     if (!(await store.write(({ outbox }) => outbox.discard(entry)))) throw missing;
     return { done: 1, remaining: 0, warnings: matches.length > 1 ? ['more events have this id'] : [] };
@@ -109,7 +109,23 @@ export class Outbox implements Api.StanAdminOutbox {
     const warnings = kept === 0 ? [] : [`kept ${formatCount(kept, 'event')} that arrived in the meantime`];
     return { done, remaining: 0, warnings };
   }
+
+  private async find(filter: OutboxFilter, limit: number): Promise<StoredEntry[]> {
+    const lists = await Promise.all(this.context.stores.map((store) => listOutbox(store, filter, limit)));
+    return lists.flatMap((entries) => entries ?? []);
+  }
+
+  /** The id may be the alias of a hidden one, which only a scan can resolve. */
+  private async resolveAlias({ id, ...scope }: OutboxFilter): Promise<OutboxFilter> {
+    if (id === undefined || !isKeyAlias(id)) return { ...scope, id };
+    const ids = (await this.find(scope, maxScannedEvents)).map((entry) => entry.id);
+    const [found = id, other] = new Set(ids.filter((one) => toKeyAlias(one) === id));
+    if (other === undefined) return { ...scope, id: found };
+    throw new AdminError('STAN_REJECTED', `several ids are shown as ${id}: pass the id itself; nothing was changed`);
+  }
 }
+
+const maxScannedEvents = 100_000;
 
 function readStats(store: Store, filter: OutboxFilter): Promise<ReadonlyMap<string, OutboxStats>> {
   return store.read(({ outbox }) => outbox.stats(Date.now(), filter));
@@ -131,24 +147,44 @@ export const waitingRules = { service: is.text, subject: is.subject, ...is.pagin
 const filterRules = { service: is.text, subject: is.subject, id: is.text };
 const itemKeys = ['state', 'bytes', 'refusals', 'error', 'headers', 'dueAt', 'waitingSince', 'retryAt'];
 
+type StoredEntry = OutboxEntry & { readonly store: Store };
+
 /** `undefined` if the store has no outbox. */
-export function listOutbox(store: Store, filter: OutboxFilter, limit: number): Promise<OutboxEntry[] | undefined> {
+export function listOutbox(store: Store, filter: OutboxFilter, limit: number): Promise<StoredEntry[] | undefined> {
   return store.read(async ({ outbox }) =>
-    (await outbox.exists()) ? outbox.list(filter, Date.now(), limit) : undefined,
+    (await outbox.exists())
+      ? (await outbox.list(filter, Date.now(), limit)).map((entry) => ({ ...entry, store }))
+      : undefined,
   );
 }
 
-export function toOutboxItem(entry: OutboxEntry, view: EventView): Api.OutboxItem {
+/** Leaves out the events that have been published meanwhile, since their hidden values are unknown. */
+export async function readOutboxItems(
+  { masks, view }: AdminContext,
+  entries: readonly StoredEntry[],
+  failures: Failures,
+): Promise<Api.OutboxItem[]> {
+  const items = await inParallel(entries, payloadConcurrency, async (entry) => {
+    const mask = await failures.attempt('store', entry.store.name, () => masks.readOutbox(entry.store, entry));
+    return mask === undefined ? [] : [toOutboxItem(entry, view, mask)];
+  });
+  return items.flat();
+}
+
+/** The pool may be the app's. */
+const payloadConcurrency = 2;
+
+export function toOutboxItem(entry: OutboxEntry, view: EventView, mask: EventMask): Api.OutboxItem {
   const { service, subject, id, state, headerText, bytes, addedAtMs, dueAtMs, refusals, error } = entry;
   return {
     service,
     subject,
-    id,
+    id: mask.id(id),
     state,
     bytes,
     refusals,
-    error,
-    headers: view.headers(headerText),
+    error: mask.text(error),
+    headers: view.headers(headerText, mask),
     ...(state === 'later' ? { dueAt: toIsoTime(dueAtMs ?? addedAtMs) } : { waitingSince: toIsoTime(addedAtMs) }),
     ...(state === 'refused' && dueAtMs !== undefined && { retryAt: toIsoTime(dueAtMs) }),
   };

@@ -8,6 +8,8 @@ import { RetryGrouping } from './retry-groups.js';
 
 /** Selects the retry records of a query, in two steps, since only the second reads events. */
 export class RetryFilter {
+  /** Whether `omitHidden()` has left out matches because it could not read their events in time. */
+  isPartial = false;
   private readonly sequences: ReadonlySet<number> | undefined;
   private readonly text: string | undefined;
 
@@ -49,8 +51,12 @@ export class RetryFilter {
     );
     const visible = await this.masks.map(
       samples,
-      ({ members, ...record }, mask) =>
-        this.matchesTexts({ ...record, key: mask.key(record.key), error: mask.error(record.error) }) ? members : [],
+      ({ members, ...record }, mask, isTimedOut) => {
+        const shown = { ...record, key: mask.key(record.key), error: mask.error(record.error) };
+        if (this.matchesTexts(shown)) return members;
+        this.isPartial ||= isTimedOut;
+        return [];
+      },
       timeMs,
     );
     const kept = new Set(visible.flat());
