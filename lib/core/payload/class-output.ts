@@ -6,12 +6,13 @@ import type { TransformerStorage } from './discriminators.js';
 /**
  * The path of a property in the data's JSON that its class excludes from output. The data must have no cycle.
  * Runs for each publish without a schema, so it allocates nothing for plain data.
+ * @param source - the object whose `toJSON()` to call
  */
-export function findExcluded(data: object, name: string | number = ''): string[] | undefined {
-  const { toJSON } = data as { toJSON?: unknown };
+export function findExcluded(data: object, name: string | number, source = data): string[] | undefined {
+  const { toJSON } = source as { toJSON?: unknown };
   const hasToJson = typeof toJSON === 'function';
   if (hasToJson && (types.isDate(data) || ArrayBuffer.isView(data) || getStorage() === undefined)) return undefined;
-  const json: unknown = hasToJson ? toJSON.call(data, String(name)) : data;
+  const json: unknown = hasToJson ? toJSON.call(source, String(name)) : data;
   if (typeof json !== 'object' || json === null) return undefined;
   if (Array.isArray(json)) return findInList(json);
   const isExcluded = getExclusion(json) ?? (hasToJson ? getExclusion(data) : undefined);

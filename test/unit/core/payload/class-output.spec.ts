@@ -1,6 +1,6 @@
 import { Exclude, Expose, instanceToPlain } from 'class-transformer';
 import { defineEvents, defineRequests, payload } from 'nestjs-stan';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 
 import { toJsonText } from '../../../../lib/core/payload/json-limits.js';
@@ -35,6 +35,12 @@ describe('a property that its class excludes from output', () => {
     const send = () => toJsonText(data, 'event');
     expect(send).toThrow(`"${path}": its class hides it with @Exclude(); use instanceToPlain()`);
     expect(send).not.toThrow('secret');
+  });
+
+  it("is searched for without a second call of the payload's toJSON()", () => {
+    const toJSON = vi.fn(() => ({ id: null, toJSON: () => 'not called by JSON.stringify()' }));
+    expect(toJsonText(withToJson(toJSON), 'event')).toBe('{"id":null}');
+    expect(toJSON).toHaveBeenCalledOnce();
   });
 
   class InputOnly {
