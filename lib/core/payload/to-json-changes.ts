@@ -49,6 +49,13 @@ export function findToJsonChanges(
   return found;
 }
 
+/** The properties with a two-way `@Transform` that differ in the JSON, whoever has called `instanceToPlain()`. */
+export function findTransformed(source: unknown, json: unknown): ToJsonChange[] {
+  const found: ToJsonChange[] = [];
+  if (typeof source === 'object' && source !== null && isRecord(json)) compareProperties(source, json, [], found);
+  return found.filter(({ kind }) => kind === 'transformed');
+}
+
 /** The issues of a check, with those that `toJSON()` has caused reworded; or, if it has passed, the harmful changes. */
 export function listToJsonIssues(
   declarations: Declarations,
@@ -78,7 +85,8 @@ export function listToJsonIssues(
 const explanations: Readonly<Record<ToJsonChange['kind'], string>> = {
   hidden: 'is declared, but toJSON() leaves it out; send a plain object',
   transformed:
-    'is changed by toJSON(), and a receiver would apply its @Transform again; give that { toClassOnly: true }',
+    'is changed by toJSON() or instanceToPlain(), and a receiver would apply its @Transform again; give that ' +
+    '{ toClassOnly: true }, or { toPlainOnly: true } if it is meant for output',
 };
 
 /** `instanceToPlain()` also converts the instances inside its argument. */
@@ -109,9 +117,13 @@ function compareProperties(
 
 /** A transform does no harm if its second run changes nothing, as with `trim()`, or undoes the first. */
 function isConvertedTwice({ path, own, sent }: Transformed, result: unknown): boolean {
-  if (!hasTwoWayTransform(getAt(result, path.slice(0, -1)), path.at(-1) ?? '')) return false;
+  if (!hasTwoWayTransformAt(result, path)) return false;
   const received = toJsonValue(getAt(result, path));
   return !isDeepStrictEqual(received, sent) && !isDeepStrictEqual(received, own);
+}
+
+export function hasTwoWayTransformAt(data: unknown, path: Path): boolean {
+  return hasTwoWayTransform(getAt(data, path.slice(0, -1)), path.at(-1) ?? '');
 }
 
 /** A nested path of Mongoose has a getter for each field, also for those without a value. */

@@ -1,7 +1,8 @@
 // @module-tag slow
-import { Controller, UseFilters, UseInterceptors } from '@nestjs/common';
+import { ClassSerializerInterceptor, Controller, UseFilters, UseInterceptors } from '@nestjs/common';
 import { MessagePattern, NatsRecordBuilder, Payload, RpcException } from '@nestjs/microservices';
-import { IsString } from 'class-validator';
+import { instanceToPlain, Transform } from 'class-transformer';
+import { IsInt, IsString } from 'class-validator';
 import {
   ClientStan,
   defineEvents,
@@ -125,6 +126,38 @@ contract(
       const { ask, errors } = await start(price, () => of({}));
       await expect(ask(seat)).rejects.toBeInstanceOf(InvalidReplyError);
       expect(errors()).toEqual([expect.not.stringContaining('interceptor')]);
+    });
+
+    describe.each([
+      ['ClassSerializerInterceptor', ClassSerializerInterceptor],
+      ["the app's own", { intercept: (_, next) => next.handle().pipe(map((data) => instanceToPlain(data))) }],
+    ])('with an interceptor that runs a @Transform (%s)', (_, interceptor) => {
+      async function send(toClassOnly: boolean, respond: (create: (amount: number) => object) => unknown) {
+        class Price {
+          @Transform(({ value }) => Math.round(value * 100), { toClassOnly }) @IsInt() amount!: number;
+        }
+        const subject = fresh('price');
+        const requests = defineRequests({ [subject]: { reply: Price } });
+        const create = (amount: number) => Object.assign(new Price(), { amount });
+        const decorators = [UseInterceptors(interceptor)];
+        const controller = createResponder(subject, () => respond(create), { contract: requests, decorators });
+        await t.app({ controllers: [controller], server });
+        return collectReplies((await t.client({ requests })).send(subject, {}));
+      }
+
+      it.each([
+        ['a reply', (create) => create(19.99)],
+        ['a value of a stream', (create) => of(create(19.99), create(1999))],
+      ])('refuse %s that the caller would convert again', async (_kind, respond) => {
+        await expect(send(false, respond)).rejects.toMatchObject({
+          issues: [{ path: 'amount', message: expect.stringContaining('toClassOnly') }],
+        });
+      });
+
+      it('convert each value once if the transform has toClassOnly', async () => {
+        const replies = await send(true, (create) => of(create(19.99), create(5)));
+        expect(replies).toMatchObject([{ amount: 1999 }, { amount: 500 }]);
+      });
     });
 
     it('log the original error if a filter gives no reply', async () => {

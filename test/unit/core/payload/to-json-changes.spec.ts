@@ -53,8 +53,11 @@ describe('a toJSON() that runs a @Transform', () => {
     await expect(rules.toWire(part, new Price())).rejects.toMatchObject(refusal('amount', 'toClassOnly'));
   });
 
-  it('is refused for a serializer, which gets the result of toJSON() from version 2 on', async () => {
-    const contract = defineEvents({ priced: firstVersion(payload<object>()).next(Price, (old) => old) });
+  it.each([
+    [1, Price],
+    [2, firstVersion(payload<object>()).next(Price, (old) => old)],
+  ])('is refused for a serializer at version %i', async (_, priced) => {
+    const contract = defineEvents({ priced });
     const checked = contract.check('priced', new Price(), { serializer: { serialize: String } });
     await expect(checked).rejects.toMatchObject(refusal('amount', 'toClassOnly'));
   });
