@@ -44,6 +44,17 @@ describe('the entry points', () => {
       expect(loaded).not.toContain(peer);
   });
 
+  it('the main one does not replace Reflect.defineMetadata', () => {
+    const program = `
+      await import('reflect-metadata');
+      const { defineMetadata } = Reflect;
+      await import('nestjs-stan');
+      console.log(Reflect.defineMetadata === defineMetadata);
+    `;
+    const args = ['--input-type=module', '-e', program];
+    expect(execFileSync(process.execPath, args, { cwd: project, encoding: 'utf8' })).toBe('true\n');
+  });
+
   it('the broker loads neither Nest nor a client nor a store, so that it starts quickly', () => {
     const loaded = loadedBy('nestjs-stan/broker');
     // Every package of Nest brings rxjs or tslib with it.
@@ -120,4 +131,41 @@ describe('an app bundled into one file, without node_modules', () => {
       expect(execFileSync(process.execPath, [file], { cwd: folder, encoding: 'utf8' })).toBe('a box\ntrue\n');
     },
   );
+});
+
+describe('an app that webpack bundles without some optional peers', () => {
+  it.each([
+    ['prom-client', '@prometheus-io/client'],
+    ['@prometheus-io/client', 'prom-client'],
+  ])('has its metrics in %s and a file store, without %s and lmdb', async (installed, missing) => {
+    mkdirSync(join(project, '.cache'), { recursive: true });
+    const folder = mkdtempSync(join(project, '.cache', 'without-peers-'));
+    cleanUpAfterTest(() => rmSync(folder, { recursive: true }));
+    const program = `
+      import 'reflect-metadata';
+      import { FileStore } from 'nestjs-stan/broker';
+      import { StanMetrics } from 'nestjs-stan/prometheus';
+      import { register } from '${installed}';
+      new StanMetrics({});
+      const store = new FileStore({ directory: 'data' });
+      await store.open();
+      await store.close();
+      console.log((await register.metrics()).includes('stan_handled_total'));
+    `;
+    writeFileSync(join(folder, 'app.mjs'), program);
+    const compiler = webpack({
+      mode: 'none',
+      target: 'node',
+      entry: join(folder, 'app.mjs'),
+      output: { path: folder, filename: 'app.cjs' },
+      resolve: { alias: { [missing]: '/nowhere', lmdb: '/nowhere' } },
+      // Bundling these would only take time.
+      externals: /^(@nestjs\/|rxjs|class-|node-nats-streaming)/,
+      externalsType: 'commonjs',
+    });
+    const stats = await promisify(compiler.run.bind(compiler))();
+    await promisify(compiler.close.bind(compiler))();
+    expect(stats?.compilation.errors.map(({ message }) => message)).toEqual([]);
+    expect(execFileSync(process.execPath, ['app.cjs'], { cwd: folder, encoding: 'utf8' })).toBe('true\n');
+  });
 });

@@ -21,13 +21,11 @@ import type { LmdbPackage } from './lmdb-rows.js';
 export async function importStore(
   database: Database,
   report: StoreReport,
-  importLmdb = (): Promise<LmdbPackage> => import('lmdb') as Promise<unknown> as Promise<LmdbPackage>,
+  importLmdb: (() => Promise<LmdbPackage>) | undefined,
 ): Promise<void> {
   const { directory } = database;
   const path = join(directory, lmdbFile);
-  const lmdb = await importLmdb().catch((cause: unknown) => {
-    throw new StorePackageMissingError('lmdb', { cause });
-  });
+  const lmdb = await loadLmdb(importLmdb);
   await withLmdbLock(directory, async () => {
     report(`the store in ${directory} is from an earlier release: importing it`);
     for (const suffix of ['-lock', '-wal0', '-wal1']) await getFileSize(path + suffix);
@@ -46,6 +44,15 @@ export async function importStore(
   });
 }
 
+/** webpack fails the build of an app without the package unless `import()` is inside a `try`. */
+async function loadLmdb(importLmdb: (() => Promise<LmdbPackage>) | undefined): Promise<LmdbPackage> {
+  try {
+    return await (importLmdb?.() ?? (import('lmdb') as Promise<unknown> as Promise<LmdbPackage>));
+  } catch (cause) {
+    throw new StorePackageMissingError('lmdb', { cause });
+  }
+}
+
 async function copyStore(
   lmdb: LmdbPackage,
   path: string,
@@ -59,6 +66,7 @@ async function copyStore(
     tables.deleteAll(); // of an import that was interrupted
     copied = { version: rows.version, ...copyRows(rows, tables) };
   } catch (cause) {
+    database.close(); // discards the partial copy, which the next turn of the event loop would commit
     throw new StoreCorruptError(path, errorText(cause), { cause });
   } finally {
     await rows?.close();

@@ -154,6 +154,17 @@ describe('a damaged store of format version 1 or 2', () => {
     await expect(stateIn(directory)).rejects.toMatchObject(refusal);
     expect(readFiles(directory)).toEqual(before);
   });
+
+  it('leaves none of its data behind once it is moved away, as the error advises', async () => {
+    const { directory, file } = unpackStore('2/closed');
+    await edit(file, (rows) => rows.remove(messageKeys(rows).at(-1)!));
+    await expect(stateIn(directory)).rejects.toThrow('move it away');
+    rmSync(file);
+    const store = new FileStore({ directory });
+    const state = await store.open();
+    await store.close();
+    expect(state).toBeUndefined();
+  });
 });
 
 function stateIn(directory: string, report?: (line: string) => void): Promise<unknown> {
