@@ -49,7 +49,7 @@ export function findToJsonChanges(
   return found;
 }
 
-/** The properties with a two-way `@Transform` that differ in the JSON, whoever has called `instanceToPlain()`. */
+/** The properties with a two-way `@Transform` that differ in the JSON, as after `instanceToPlain()`. */
 export function findTransformed(source: unknown, json: unknown): ToJsonChange[] {
   const found: ToJsonChange[] = [];
   if (typeof source === 'object' && source !== null && isRecord(json)) compareProperties(source, json, [], found);
