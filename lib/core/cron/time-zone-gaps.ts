@@ -2,6 +2,8 @@ import { nsPerMs } from '../util/clock.js';
 
 /** The moments after `afterMs` and before `beforeMs` at which the clocks of a time zone jump forward. */
 export function* listGaps(timeZone: string, afterMs: number, beforeMs: number): Generator<Gap> {
+  // Node can be built without Temporal. The caller then has only croner's handling of gaps.
+  if (typeof Temporal === 'undefined') return;
   let time = toZonedTime(Math.floor(afterMs), timeZone);
   for (;;) {
     const change = time.getTimeZoneTransition('next');

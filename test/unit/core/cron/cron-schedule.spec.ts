@@ -1,5 +1,5 @@
 // @module-tag slow
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CronSchedule } from '../../../../lib/core/cron/cron-schedule.js';
 
 const hourMs = 3_600_000;
@@ -16,6 +16,13 @@ describe('CronSchedule', () => {
     const nowMs = Date.parse('2027-01-05T02:00:00.001Z');
     expect((await parse('0 2 * * *')).next(nowMs)).toBe(Date.parse('2027-01-06T02:00:00Z'));
     expect((await parse('*/10 * * * * *')).next(nowMs)).toBe(Date.parse('2027-01-05T02:00:10Z'));
+  });
+
+  it('works on a Node that is built without Temporal', async () => {
+    vi.stubGlobal('Temporal', undefined);
+    onTestFinished(() => void vi.unstubAllGlobals());
+    const schedule = await parse('30 2 * * *', 'Europe/Berlin');
+    expect(schedule.next(Date.parse('2027-03-27T12:00:00Z'))).toBe(Date.parse('2027-03-28T01:00:00Z'));
   });
 
   it.each([
