@@ -4,7 +4,7 @@ import { StanOutbox } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -65,6 +65,14 @@ describe('outbox schedules on Postgres', () => {
     await outbox.stats(2_000);
     expect(readCount).toBeGreaterThanOrEqual(2_000);
   });
+
+  it('add no statement to a sweep while none is due', async () => {
+    const sql = fromPg(postgres.pool);
+    const query = vi.fn<typeof sql.query>((...args) => sql.query(...args));
+    const options = { schema: postgres.schema() };
+    const store = new PostgresEventStore({ transaction: (work) => sql.transaction(work), query }, options);
+    await expectNoExtraQuery(store, () => query.mock.calls.length);
+  });
 });
 
 describeWithMongo('outbox schedules on MongoDB', () => {
@@ -80,7 +88,35 @@ describeWithMongo('outbox schedules on MongoDB', () => {
       move: (from, to) => events.updateMany({ service: from }, { $set: { service: to } }),
     };
   });
+
+  it('add no query to a sweep while none is due', async () => {
+    const name = mongo.database();
+    const find = vi.spyOn(Object.getPrototypeOf(mongo.client.db(name).collection('any')), 'find');
+    cleanUpAfterTest(() => find.mockRestore());
+    await expectNoExtraQuery(new MongoEventStore(fromMongo(mongo.client, name)), () => find.mock.calls.length);
+  });
 });
+
+async function expectNoExtraQuery(store: StanEventStore, countQueries: () => number): Promise<void> {
+  await store.prepare();
+  const outbox = store.openOutbox!('reports', () => undefined);
+  await outbox.prepare();
+  const event = { subject: 'report', id: 'a', headerText: '', payload: Buffer.alloc(0), ttlMs: undefined };
+  await store.transaction(async (tx) => {
+    await outbox.schedules!.save(tx, [{ ...event, dueAtMs: 2_000 }]);
+    await outbox.add(tx, { ...event, key: undefined, addedAtMs: 2_500, dueAtMs: 2_500 });
+  });
+  const sweep = (now: number) =>
+    outbox.round(async (round) => {
+      const before = countQueries();
+      const swept = await round.sweep(now, 1);
+      const fired = await round.fireSchedules!(now, 1, async () => [{ occurrence: undefined, nextMs: 9_000 }]);
+      return { swept, fired, queries: countQueries() - before };
+    });
+  expect(await sweep(1_000)).toEqual({ swept: 0, fired: 0, queries: 1 });
+  // The earlier schedule does not use up the limit of the delayed events.
+  expect(await sweep(3_000)).toMatchObject({ swept: 1, fired: 1 });
+}
 
 interface Database {
   readonly store: StanEventStore;

@@ -11,7 +11,7 @@ import type {
 } from '../../core/store/outbox-store.js';
 import { toBuffer } from './documents.js';
 import { duplicateKey, hasCode, ignoreCode } from './driver.js';
-import type { MongoSession } from './driver.js';
+import type { MongoDocument, MongoSession } from './driver.js';
 import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
 import { toOccurrenceDocument, toSchedule } from './outbox-schedules.js';
 import type { Transactions } from './transactions.js';
@@ -21,6 +21,9 @@ import type { Transactions } from './transactions.js';
  * one would keep its documents locked for a minute.
  */
 export class MongoOutboxRound<Session> implements OutboxRound {
+  /** `sweep()` checks this too, which saves an idle round a query. */
+  private mayHaveDueSchedules = true;
+
   constructor(
     private readonly collections: OutboxCollections,
     private readonly service: string,
@@ -62,11 +65,16 @@ export class MongoOutboxRound<Session> implements OutboxRound {
   async sweep(now: number, limit: number): Promise<number> {
     const { events } = this.collections;
     const isDue = { dueAtMs: { $lte: now } };
-    const due = await events
-      .find({ service: this.service, ...isDue }, { projection: { _id: 1 } })
-      .sort({ dueAtMs: 1 })
-      .limit(limit)
-      .toArray();
+    const findDue = (service: unknown): Promise<MongoDocument[]> =>
+      events
+        .find({ service, ...isDue }, { projection: { service: 1 } })
+        .sort({ dueAtMs: 1 })
+        .limit(limit)
+        .toArray();
+    const found = await findDue({ $in: [this.service, scheduleServicePrefix + this.service] });
+    const hasSchedules = found.some(({ service }) => service !== this.service);
+    this.mayHaveDueSchedules = hasSchedules || found.length >= limit;
+    const due = hasSchedules ? await findDue(this.service) : found;
     if (due.length === 0) return 0;
     const ids = due.map(({ _id }) => _id);
     try {
@@ -88,6 +96,7 @@ export class MongoOutboxRound<Session> implements OutboxRound {
 
   /** It needs a transaction, since the event and the new due time are in two documents. */
   async fireSchedules(...[now, limit, plan]: Parameters<NonNullable<OutboxRound['fireSchedules']>>): Promise<number> {
+    if (!this.mayHaveDueSchedules) return 0;
     const { events } = this.collections;
     const isDue = { dueAtMs: { $lte: now } };
     const due = await events

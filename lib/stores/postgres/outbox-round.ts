@@ -1,4 +1,5 @@
 import { getHeartbeatLease } from '../../core/outbox/heartbeat.js';
+import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import type {
   OutboxQuery,
   OutboxRefusal,
@@ -17,6 +18,8 @@ import type { SqlRow } from './rows.js';
 export class PostgresOutboxRound implements OutboxRound {
   private readonly sql: OutboxRoundSql;
   private mayHaveRefused = true;
+  /** `sweep()` checks this too, which saves an idle round a statement. */
+  private mayHaveDueSchedules = true;
 
   /** @param schema - quoted */
   constructor(
@@ -76,14 +79,18 @@ export class PostgresOutboxRound implements OutboxRound {
          UPDATE ${this.sql.events} SET due_at = NULL, position = DEFAULT FROM due WHERE ctid = row_id AND due.error IS NULL),
        refused AS (
          UPDATE ${this.sql.events} SET due_at = NULL FROM due WHERE ctid = row_id AND due.error IS NOT NULL)
-       SELECT count(*) AS swept FROM due`,
-      [this.service, now, limit],
+       SELECT count(*) AS swept,
+              (SELECT min(due_at) FROM ${this.sql.events} WHERE service = $4 AND due_at <= $2) AS schedule_due_at
+         FROM due`,
+      [this.service, now, limit, scheduleServicePrefix + this.service],
     );
-    return Number(getCells(row)[0]);
+    const [swept, scheduleDueAt] = getCells(row);
+    this.mayHaveDueSchedules = scheduleDueAt !== null;
+    return Number(swept);
   }
 
-  fireSchedules(...args: Parameters<NonNullable<OutboxRound['fireSchedules']>>): Promise<number> {
-    return fireSchedules(this.query, this.sql.events, this.service, ...args);
+  async fireSchedules(...args: Parameters<NonNullable<OutboxRound['fireSchedules']>>): Promise<number> {
+    return this.mayHaveDueSchedules ? fireSchedules(this.query, this.sql.events, this.service, ...args) : 0;
   }
 
   acquireLease(owner: string, durationMs: number): Promise<boolean> {
