@@ -60,16 +60,7 @@ describe.each([
   it('do not stop the clock while they are paused, and fire again after a resume', async () => {
     const { harness, runs } = await startJob('* * * * * *');
     await harness.get(ServerStan).pause({ subject: 'jobs' });
-    for (const customer of ['customer-0', 'customer-11'])
-      await shared.store.transaction((tx) => harness.get(Statements).choose(tx, customer, '0 9 * * MON', 'UTC'));
-
     await harness.advance('30d');
-
-    // Four or five Mondays, and at most two before the suspension.
-    const countStatements = (customer: string) =>
-      harness.facts('emitted', 'statement.created').filter(({ data }) => data.customer === customer).length;
-    expect(countStatements('customer-0')).toBeOneOf([4, 5]);
-    expect(countStatements('customer-11')).toBeOneOf([1, 2]);
     await harness.get(ServerStan).resume({ subject: 'jobs' });
     await harness.advance('3s');
     expect(runs).toHaveLength(4);
@@ -191,8 +182,16 @@ describe('the billing example', () => {
     });
     cleanUpAfterTest(() => harness.close());
     await harness.addApp({ module: BillingModule.register(shared) });
+    for (const customer of ['customer-0', 'customer-11'])
+      await shared.store.transaction((tx) => harness.get(Statements).choose(tx, customer, '0 9 * * MON', 'UTC'));
 
     await harness.advance('30d');
+
+    // Four or five Mondays, and at most two before the suspension.
+    const countStatements = (customer: string) =>
+      harness.facts('emitted', 'statement.created').filter(({ data }) => data.customer === customer).length;
+    expect(countStatements('customer-0')).toBeOneOf([4, 5]);
+    expect(countStatements('customer-11')).toBeOneOf([1, 2]);
 
     // A month with a clock change has an hour more or less.
     const nights = harness.facts<StanCronEvent>('emitted', 'billing.nightly').map(({ data }) => Date.parse(data.dueAt));
