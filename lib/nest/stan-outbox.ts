@@ -25,7 +25,8 @@ import { resolveTransaction, trackOutboxCall } from '../core/store/outbox-calls.
 import { findOutboxIds } from '../core/store/outbox-ids.js';
 import type { OutboxIds } from '../core/store/outbox-ids.js';
 import type { OutboxSchedules } from '../core/store/outbox-schedules.js';
-import type { NewOutboxEvent, OutboxCallQueue, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
+import type { OutboxCallQueue } from '../core/store/outbox-call-queue.js';
+import type { NewOutboxEvent, OutboxStats, OutboxStore } from '../core/store/outbox-store.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../core/store/store-timeout.js';
 import { systemClock } from '../core/util/clock.js';
 import type { Clock } from '../core/util/clock.js';

@@ -1,6 +1,6 @@
 import type { MessageHandler } from '@nestjs/microservices';
 import type { HandlerDelivery } from '../core/delivery/run.js';
-import { currentRunEmits } from '../nest/client/run-emits.js';
+import { currentRunEmits } from '../core/publishing/run-emits.js';
 import { untilHandled } from '../nest/handlers/until-handled.js';
 import { isStanContext } from '../nest/stan-context.js';
 import type { StanContext } from '../nest/stan-context.js';

@@ -226,7 +226,7 @@ describe('a handler on a pg pool', () => {
     ['a query object', (client, text) => once(client.query(new pg.Query(text)), 'end')],
     [
       'a query object with a callback',
-      (client, text) => new Promise((resolve) => void client.query(new pg.Query(text) as never, resolve)),
+      (client, text) => new Promise((resolve) => client.query(new pg.Query(text) as never, resolve)),
     ],
     ['a cursor', (client, text) => client.query(new Cursor(`${text} RETURNING name`)).read(1)],
   ])('may not write with %s', async (_name, send) => {

@@ -60,4 +60,4 @@ export function recognize(error: unknown): void {
 }
 
 /** An annotation without the type of the errors accepts a contract that has some. */
-export const annotated: RequestContract<typeof billing.sent, typeof billing.handled> = billing;
+export const annotated: RequestContract<typeof billing.sent, typeof billing.handled>[] = [billing];

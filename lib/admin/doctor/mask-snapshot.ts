@@ -14,8 +14,10 @@ export async function maskSnapshot(context: Context, snapshot: Snapshot): Promis
     retries.newest === undefined ? [] : [{ ...retries.newest, entry: [key, retries] as const }],
   );
   const [failing, instances, retries, parked] = await Promise.all([
-    snapshot.failing && masks.map(snapshot.failing, maskError),
-    snapshot.instances && Promise.all(snapshot.instances.map((instance) => maskInstance(context, instance))),
+    snapshot.failing === undefined ? undefined : masks.map(snapshot.failing, maskError),
+    snapshot.instances === undefined
+      ? undefined
+      : Promise.all(snapshot.instances.map((instance) => maskInstance(context, instance))),
     masks.map(
       newest,
       ({ entry: [key, found], ...record }, mask) => [key, { ...found, newest: maskError(record, mask) }] as const,

@@ -47,7 +47,7 @@ export class MaskReader {
     const { service, subject, id, ref, addedAtMs, headerText } = entry;
     return this.readOnce(JSON.stringify([service, subject, id, ref, addedAtMs]), async () => {
       const data = await store.read(({ outbox }) => outbox.readPayload(entry));
-      return data && this.view.mask(data, headerText);
+      return data === undefined ? undefined : this.view.mask(data, headerText);
     });
   }
 

@@ -18,7 +18,7 @@ export class RetryFilter {
     private readonly masks: MaskReader,
     private readonly grouping = new RetryGrouping(),
   ) {
-    this.sequences = query.sequences && new Set(query.sequences);
+    this.sequences = query.sequences === undefined ? undefined : new Set(query.sequences);
     this.text = query.q?.toLowerCase();
   }
 

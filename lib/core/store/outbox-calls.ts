@@ -2,7 +2,7 @@ import { types } from 'node:util';
 
 import { setImmediate, systemClock } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';
-import type { OutboxCallQueue } from './outbox-store.js';
+import type { OutboxCallQueue } from './outbox-call-queue.js';
 import { withStoreTimeout } from './store-timeout.js';
 import type { StoreTimeout } from './store-timeout.js';
 

@@ -1,4 +1,4 @@
-import type { OutboxCallQueue } from './outbox-store.js';
+import type { OutboxCallQueue } from './outbox-call-queue.js';
 
 /**
  * The schedules of one service, as `OutboxStore.schedules`. A store that has them also implements

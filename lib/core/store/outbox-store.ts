@@ -1,3 +1,4 @@
+import type { OutboxCallQueue } from './outbox-call-queue.js';
 import type { OutboxFiring, OutboxScheduleInfo, OutboxSchedules } from './outbox-schedules.js';
 
 /**
@@ -60,16 +61,6 @@ export interface OutboxStore<Tx = unknown> {
    * @param signal - as for `round()`
    */
   stats(now: number, signal?: AbortSignal): Promise<OutboxStats>;
-}
-
-/**
- * Shared by overlapping calls on one transaction, which run one after the other. The app may roll back while some still
- * wait, and those must not write in the connection's next transaction.
- * @publicApi
- */
-export interface OutboxCallQueue {
-  /** For the store to set: the database's id of the transaction in which the previous call ran. */
-  transactionId?: string;
 }
 
 /**

@@ -5,7 +5,8 @@ import type {
   OutboxScheduleName,
   OutboxSchedules,
 } from '../../core/store/outbox-schedules.js';
-import type { NewOutboxEvent, OutboxCallQueue, OutboxRound } from '../../core/store/outbox-store.js';
+import type { OutboxCallQueue } from '../../core/store/outbox-call-queue.js';
+import type { NewOutboxEvent, OutboxRound } from '../../core/store/outbox-store.js';
 import { arrayParameter, toArrayLiteral } from './array-parameters.js';
 import type { BackgroundSql, Query } from './background-sql.js';
 import { getCells, toBuffer } from './rows.js';

@@ -296,7 +296,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
           ],
         });
         const stored = '{"id":9007199254740993,"total":"19,90","token":"hunter2"}';
-        for (const _ of upTo(3))
+        for (let count = 0; count < 3; count += 1)
           await client.emitAsync('total.due', {
             id: JSON.rawJSON('9007199254740993'),
             total: '19,90',

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import { afterMicrotasks } from '../../core/util/clock.js';
+import { afterMicrotasks } from '../util/clock.js';
 
 /** The `emit()` calls of one run of a handler that are not stored yet, and whose error the app does not handle. */
 export class RunEmits {
