@@ -45,14 +45,26 @@ const nestLayers = [
   ['handlers/', 'log/'],
   ['patches/', 'event-contract.ts', 'stan-batch.ts', 'stan-cron.ts', 'stan-parked.ts'],
   ['stan-context.ts', 'stan-event-pattern.ts'],
-  ['metadata/'],
+  ['metadata/', 'compat/', 'until-complete.ts'],
 ];
-const inNest = (layers) => {
-  const toPath = (name) => `^lib/nest/${name.replaceAll('.', '\\.')}`;
+/** The same for lib/drivers/jetstream. */
+const jetStreamLayers = [
+  ['jetstream-driver.ts'],
+  ['jetstream-channels.ts', 'jetstream-core.ts', 'jetstream-waiting-stream.ts', 'server-errors.ts'],
+  ['publishing/', 'reading/'],
+  ['delayed/'],
+  ['streams/'],
+  ['ack-floor.ts'],
+  ['find-event.ts'],
+  ['connection/'],
+  ['escape-name.ts', 'jetstream-options.ts', 'nats-headers.ts'],
+];
+const inLayers = (parent, layers) => {
+  const toPath = (name) => `^lib/${parent}/${name.replaceAll('.', '\\.')}`;
   return layers.flatMap((layer, index) =>
     layer.map((name) =>
-      only(`nest/${name}`, { path: toPath(name) }, [
-        '^lib/(?!nest/)',
+      only(`${parent}/${name}`, { path: toPath(name) }, [
+        `^lib/(?!${parent}/)`,
         ...[name, ...layers.slice(index + 1).flat()].map(toPath),
       ]),
     ),
@@ -110,7 +122,8 @@ module.exports = {
       folder('(nest|drivers|core)'),
     ]),
     only('stan-module', { path: stanModule }, [folder('(nest|stan-monitoring|jetstream|drivers|core)')]),
-    ...inNest(nestLayers),
+    ...inLayers('nest', nestLayers),
+    ...inLayers('drivers/jetstream', jetStreamLayers),
     only('telemetry', { path: folder('telemetry') }, [
       folder('telemetry'),
       folder('core'),

@@ -13,8 +13,8 @@ import type { NestPatterns } from '../nest/metadata/handler-metadata.js';
 import { restoreReplacedMethods } from '../nest/metadata/replaced-methods.js';
 import { namedServiceToken } from '../nest/module/named-service.js';
 import type { NamedService } from '../nest/module/named-service.js';
-import { areRepeats } from '../nest/patches/repeated-modules.js';
-import type { NestModule } from '../nest/patches/repeated-modules.js';
+import { areRepeats } from '../nest/compat/repeated-modules.js';
+import type { NestModule } from '../nest/compat/repeated-modules.js';
 import { getDefaultQueue } from '../nest/requests/request-handlers.js';
 
 export interface HandlerInfo {

@@ -3,7 +3,7 @@ import type { DynamicModule } from '@nestjs/common';
 import { resolveSettings } from '../nest/module/service-options.js';
 import type { ServiceSettings } from '../nest/module/service-options.js';
 import { settingsToken } from '../nest/module/service-providers.js';
-import { keepDistinct } from '../nest/patches/nest-versions.js';
+import { keepDistinct } from '../nest/compat/nest-versions.js';
 import { DashboardHost } from './dashboard-host.js';
 import { assertAsyncOptions, assertOptions, readSettings } from './dashboard-options.js';
 import type { StanDashboardAsyncOptions, StanDashboardOptions } from './dashboard-options.js';

@@ -13,7 +13,7 @@ import {
   JetStreamStreamOptions,
 } from '../drivers/jetstream/jetstream-options.js';
 import type { DeclaredStream, StreamSettings } from '../drivers/jetstream/jetstream-options.js';
-import { toStreamName } from '../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../drivers/jetstream/streams/jetstream-streams.js';
 
 /**
  * Selects JetStream as the `driver` of `ServerStan`, `ClientStan` or `StanModule`. Handlers, options and delivery rules

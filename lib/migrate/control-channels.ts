@@ -11,7 +11,7 @@ import { getServiceOfControl } from '../core/options/service.js';
 import { PublishLedger } from '../core/publishing/publish-ledger.js';
 import type { ChannelInfo } from '../core/reports/channel-info.js';
 import { inParallel } from '../core/util/in-parallel.js';
-import { decodeHeaders, isForbidden, unlessMissing } from '../drivers/jetstream/jetstream-api.js';
+import { decodeHeaders, isForbidden, unlessMissing } from '../drivers/jetstream/connection/jetstream-api.js';
 import { readStanTimestampNs } from '../drivers/jetstream/nats-headers.js';
 import { findCopiedStream } from './endpoints/copied-stream.js';
 import type { JetStreamEndpoint, StanEndpoint } from './endpoints/endpoints.js';

@@ -1,6 +1,6 @@
 import { listed } from '../core/errors/describe.js';
 
-import { JetStreamApiError } from '../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../drivers/jetstream/connection/jetstream-api.js';
 import { nearestName } from '../core/errors/nearest-name.js';
 import { formatShellOption } from '../core/errors/shell-command.js';
 import { joinStream, ownedError, assertOwnStream } from './copy/closed-stream.js';

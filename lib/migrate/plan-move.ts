@@ -1,4 +1,4 @@
-import { isForbidden } from '../drivers/jetstream/jetstream-api.js';
+import { isForbidden } from '../drivers/jetstream/connection/jetstream-api.js';
 import { getChannelLimits } from '../stan-monitoring/channel-limits.js';
 import type { ChannelLimits } from '../stan-monitoring/index.js';
 import { ownedError } from './copy/closed-stream.js';

@@ -18,7 +18,7 @@ import type { ProcessingHooks } from './handlers/processing-hooks.js';
 import type { StanServerEvents } from './listeners/event-hub.js';
 import { ServerEvents } from './listeners/server-events.js';
 import { SafeLogger } from './log/log.js';
-import { addStatusSubject, NestServer, observeStatus } from './patches/nest-versions.js';
+import { addStatusSubject, NestServer, observeStatus } from './compat/nest-versions.js';
 import { ServerLifecycle } from './server/server-lifecycle.js';
 import { ServerRegistration } from './server/server-registration.js';
 import { ServerState } from './server/server-state.js';

@@ -3,7 +3,7 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ClientStan, ServerStan, StanHealthIndicator, StanModule, startService } from 'nestjs-stan';
 import { expect, it } from 'vitest';
-import { getServer } from '../../lib/nest/patches/nest-versions.js';
+import { getServer } from '../../lib/nest/compat/nest-versions.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';

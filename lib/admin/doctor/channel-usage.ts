@@ -1,6 +1,6 @@
 import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatBytes, formatCount } from '../../core/util/format.js';
-import { ownStreams } from '../../drivers/jetstream/own-stream-table.js';
+import { ownStreams } from '../../drivers/jetstream/streams/own-stream-table.js';
 import { isToolReader } from '../shared/internal-subscriptions.js';
 import { findReported } from './reported-events.js';
 import { nearLimit } from './snapshot.js';

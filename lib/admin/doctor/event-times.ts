@@ -1,5 +1,5 @@
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
-import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
+import { isForbidden } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { getNextEvent } from '../../drivers/jetstream/find-event.js';
 import { readFirst } from '../shared/channel-reader.js';
 import type { Session } from '../shared/session.js';

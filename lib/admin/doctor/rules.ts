@@ -10,7 +10,7 @@ import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channe
 import { lossRemedy } from '../../core/reports/lost-events.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import type { DelayedEventsProblem } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
-import { scaleUpCaution } from '../../drivers/jetstream/replica-advice.js';
+import { scaleUpCaution } from '../../drivers/jetstream/streams/replica-advice.js';
 import { isStandby } from '../../stan-monitoring/standby.js';
 import type { Finding } from '../api/overview.js';
 import { findUniqueName, listSiblings, removeConsumerCommand } from '../shared/durable-names.js';

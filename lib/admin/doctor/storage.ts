@@ -1,8 +1,8 @@
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { formatBytes, formatCount } from '../../core/util/format.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
-import { isForbidden, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
+import { isForbidden, JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
+import type { JetStreamApi } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { requestEndpoint } from '../../stan-monitoring/monitoring-request.js';
 import type { Session } from '../shared/session.js';
 import { nearLimit } from './snapshot.js';

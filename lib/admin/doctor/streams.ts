@@ -3,10 +3,10 @@ import { formatShellCommand } from '../../core/errors/shell-command.js';
 import { getSchedulesSubject, getWaitingSubject } from '../../core/options/service.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { formatAge, formatBytes, formatCount, formatDuration } from '../../core/util/format.js';
-import { adviseStepDown } from '../../drivers/jetstream/delayed/schedule.js';
-import { expiresEarly, ownStreams } from '../../drivers/jetstream/own-stream-table.js';
-import type { StreamPurpose } from '../../drivers/jetstream/own-stream-table.js';
-import { scaleUpCaution } from '../../drivers/jetstream/replica-advice.js';
+import { adviseStepDown } from '../../drivers/jetstream/streams/delayed-subjects.js';
+import { expiresEarly, ownStreams } from '../../drivers/jetstream/streams/own-stream-table.js';
+import type { StreamPurpose } from '../../drivers/jetstream/streams/own-stream-table.js';
+import { scaleUpCaution } from '../../drivers/jetstream/streams/replica-advice.js';
 import { isControlSubject } from '../shared/internal-subscriptions.js';
 import type { LimitedChannel, Observation, Snapshot } from './snapshot.js';
 

@@ -14,8 +14,8 @@ import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-i
 import { inspectDelayedEvents } from '../../drivers/jetstream/delayed/inspect-delayed-events.js';
 import { countSchedules } from '../../drivers/jetstream/delayed/list-schedules.js';
 import { findScheduleStream } from '../../drivers/jetstream/delayed/schedule-stream.js';
-import { getServerTimeMs } from '../../drivers/jetstream/jetstream-api.js';
-import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
+import { getServerTimeMs } from '../../drivers/jetstream/connection/jetstream-api.js';
+import type { JetStreamApi } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { getChannelLimits } from '../../stan-monitoring/channel-limits.js';
 import { isStandby } from '../../stan-monitoring/standby.js';
 import { readConcurrency, readTimeouts } from '../shared/channel-reader.js';

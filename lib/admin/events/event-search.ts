@@ -2,7 +2,7 @@ import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { listSchedules } from '../../drivers/jetstream/delayed/list-schedules.js';
-import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
+import { isForbidden } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { EventPage, EventQuery, FoundEvent } from '../api/events.js';
 import type { DelayedItem, OutboxItem } from '../api/waiting.js';
 import type { DeadLetterIndexes } from '../dead-letters/dead-letter-index.js';

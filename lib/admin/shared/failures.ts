@@ -1,7 +1,7 @@
 import { getCauseChain } from '../../core/errors/cause-chain.js';
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { ReadError } from '../../drivers/shared/read-events.js';
 import type { UnavailableSource } from '../api/common.js';
 import type { Store } from './store.js';

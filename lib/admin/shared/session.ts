@@ -9,7 +9,7 @@ import { PublishLedger } from '../../core/publishing/publish-ledger.js';
 import type { PublishOutcome } from '../../core/publishing/publish-queue.js';
 import type { ChannelInfo, ChannelSource } from '../../core/reports/channel-info.js';
 import { driverFor } from '../../drivers/choose-driver.js';
-import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
+import type { JetStreamApi } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { JetStreamDriver } from '../../drivers/jetstream/jetstream-driver.js';
 import { MonitoredChannels } from '../../stan-monitoring/index.js';
 import type { OnStandby, StanMonitoring } from '../../stan-monitoring/index.js';

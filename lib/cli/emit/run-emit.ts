@@ -2,7 +2,7 @@ import type { Driver } from '../../core/driver/driver.js';
 import { formatShellCommand } from '../../core/errors/shell-command.js';
 import { encodeHeaders, toHeaders } from '../../core/payload/headers.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
-import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { interruptedBy, InterruptedError, printMessage, toMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';

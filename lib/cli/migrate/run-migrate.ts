@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { redactServerUrl } from '../../core/errors/redact.js';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { describeWithAdvice } from '../../migrate/endpoints/copier-problems.js';
 import { MigrationError } from '../../migrate/endpoints/migration.error.js';
 import type { CliIo } from '../shared/cli-io.js';

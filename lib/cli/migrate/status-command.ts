@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { formatNumber } from '../../core/util/format.js';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { readAfterCatchUp, waitForCatchUp } from '../../migrate/endpoints/catch-up.js';
 import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import { readChannels } from '../../migrate/endpoints/channel-state.js';

@@ -3,8 +3,8 @@
  * wherever the consumer has started (up to nats-server 2.12, and in later clusters), or the sequence before its start.
  */
 import { firstWhere } from './find-event.js';
-import { isForbidden } from './jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
+import { isForbidden } from './connection/jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from './connection/jetstream-api.js';
 
 /**
  * A lower bound: the consumer needs no event up to this sequence. It does not follow that the consumer has acked those

@@ -1,6 +1,6 @@
 import { nsPerMs } from '../../core/util/clock.js';
-import { decodeHeaders, unlessMissing } from './jetstream-api.js';
-import type { EventSelector, JetStreamApi } from './jetstream-api.js';
+import { decodeHeaders, unlessMissing } from './connection/jetstream-api.js';
+import type { EventSelector, JetStreamApi } from './connection/jetstream-api.js';
 import { readStanTimestampNs } from './nats-headers.js';
 
 /** Events of one subject, between two sequences. */

@@ -13,11 +13,11 @@ import { getServiceName } from '../../core/reports/channel-info.js';
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { getAckFloor, getLastAckTime, getLastDelivered } from './ack-floor.js';
-import { estimateUnsentSinceMs, getDroppedBeforeMs } from './retention-limits.js';
-import { hasDelayedEvents, isScheduleStream } from './delayed/schedule.js';
-import { getServerTimeMs, holds, isMissing, JetStreamApiError, unlessMissing } from './jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StreamInfo } from './jetstream-api.js';
-import { copiedChannelKey, stageKey, toStreamName } from './jetstream-streams.js';
+import { estimateUnsentSinceMs, getDroppedBeforeMs } from './streams/retention-limits.js';
+import { hasDelayedEvents, isScheduleStream } from './streams/delayed-subjects.js';
+import { getServerTimeMs, holds, isMissing, JetStreamApiError, unlessMissing } from './connection/jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from './connection/jetstream-api.js';
+import { copiedChannelKey, stageKey, toStreamName } from './streams/jetstream-streams.js';
 import { consumerMetadata, getConsumerOwner } from './reading/service-consumer.js';
 
 const hourMs = 3_600_000;

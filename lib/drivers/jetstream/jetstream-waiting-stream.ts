@@ -9,18 +9,18 @@ import type {
 } from '../../core/driver/waiting-stream.js';
 import { getWaitingSubject } from '../../core/options/service.js';
 import { nsPerMs, systemClock } from '../../core/util/clock.js';
-import { takesLastRoom } from './account-quota.js';
+import { takesLastRoom } from './streams/account-quota.js';
 import { getMinAckFloor } from './ack-floor.js';
 import { rawHeaders } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
-import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './jetstream-api.js';
-import type { ConsumerInfo, EventSelector, JetStreamApi, StoredEvent, StreamInfo } from './jetstream-api.js';
+import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './connection/jetstream-api.js';
+import type { ConsumerInfo, EventSelector, JetStreamApi, StoredEvent, StreamInfo } from './connection/jetstream-api.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
-import { maxFillRatio } from './own-stream-table.js';
-import type { OwnStreams } from './own-streams.js';
+import { maxFillRatio } from './streams/own-stream-table.js';
+import type { OwnStreams } from './streams/own-streams.js';
 import { nakText } from './reading/jetstream-message.js';
-import { scanStream } from './scan-stream.js';
-import { createOwnConfig } from './stream-config.js';
+import { scanStream } from './streams/scan-stream.js';
+import { createOwnConfig } from './streams/stream-config.js';
 
 /** Keeps records on `<service>:waiting.event.<stream>.<consumer>.<sequence>`, and points on `<service>:waiting.point`. */
 export class JetStreamWaitingStream implements WaitingStream {

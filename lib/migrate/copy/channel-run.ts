@@ -1,6 +1,6 @@
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import { systemClock } from '../../core/util/clock.js';
-import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import type { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { wrongLastSequence } from '../endpoints/fence.js';
 import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';

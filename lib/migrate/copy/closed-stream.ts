@@ -1,7 +1,7 @@
 import { formatShellOption } from '../../core/errors/shell-command.js';
-import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
-import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
-import { clusterDefault, isPlacementError, notClustered } from '../../drivers/jetstream/stream-replicas.js';
+import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
+import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
+import { clusterDefault, isPlacementError, notClustered } from '../../drivers/jetstream/streams/stream-replicas.js';
 import type { ChannelLimits, Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import {

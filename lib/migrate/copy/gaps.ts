@@ -1,5 +1,5 @@
 import { isDoneWithin } from '../../core/util/clock.js';
-import type { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import type { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import { getPrivateSubjects } from '../endpoints/private-subjects.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';

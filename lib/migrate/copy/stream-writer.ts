@@ -6,7 +6,7 @@ import type { InboundMessage } from '../../drivers/jetstream/connection/inbound-
 import { JetStreamWire } from '../../drivers/jetstream/connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { rawHeaders, getProtocol } from '../../drivers/jetstream/connection/vendor-internals.js';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { watchForbidden } from '../preflight/forbidden-subjects.js';
 
 /** Called once per write, without an error if the event is stored or is a duplicate. */

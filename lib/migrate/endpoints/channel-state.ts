@@ -1,5 +1,5 @@
 import { covers, isPattern } from '../../core/options/subject-patterns.js';
-import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
 import type { Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 import { getLastCopied, listStreams } from './copied-stream.js';

@@ -1,5 +1,10 @@
-import { JetStreamApiError, unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
-import { copiedChannelKey, copiedToKey, stageKey, toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { JetStreamApiError, unlessMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
+import {
+  copiedChannelKey,
+  copiedToKey,
+  stageKey,
+  toStreamName,
+} from '../../drivers/jetstream/streams/jetstream-streams.js';
 import { Numbering } from './numbering.js';
 import type { JetStreamEndpoint } from './endpoints.js';
 

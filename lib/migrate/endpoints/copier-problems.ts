@@ -1,6 +1,6 @@
 import type { Driver } from '../../core/driver/driver.js';
 import { getNativeClient } from './native-client.js';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { StanEndpoint } from './endpoints.js';
 import { createProbeClientId } from './tool-names.js';
 

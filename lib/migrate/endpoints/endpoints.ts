@@ -1,6 +1,6 @@
 import type { Driver } from '../../core/driver/driver.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
-import type { JetStreamApi } from '../../drivers/jetstream/jetstream-api.js';
+import type { JetStreamApi } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { StanMonitoring } from '../../stan-monitoring/index.js';
 
 /** The source and target of a migration. */

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { rawHeaders } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { findCopiedStream } from './copied-stream.js';
 import type { CopiedStream } from './copied-stream.js';

@@ -9,7 +9,7 @@ import {
   openConnection,
 } from '../../drivers/jetstream/connection/jetstream-connection.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
-import { JetStreamApi, JetStreamApiError } from '../../drivers/jetstream/jetstream-api.js';
+import { JetStreamApi, JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { StanDriver } from '../../drivers/stan/stan-driver.js';
 import { stanOptionNames } from '../../drivers/stan/stan-option-names.js';
 import { StanMonitoring } from '../../stan-monitoring/index.js';

@@ -1,4 +1,4 @@
-import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
 import type { CopiedStream, StreamConfig } from './copied-stream.js';
 
 /** The only subjects that write to a stream while it is being copied. */

@@ -1,5 +1,5 @@
 import { parseAckPendingLimit } from '../../drivers/jetstream/reading/jetstream-consumer.js';
-import { isForbidden, isMissing } from '../../drivers/jetstream/jetstream-api.js';
+import { isForbidden, isMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { Service } from './service.js';
 import type { ChannelState } from '../endpoints/channel-state.js';

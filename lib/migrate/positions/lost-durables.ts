@@ -1,6 +1,6 @@
 import { nsPerMs } from '../../core/util/clock.js';
 import { inParallel } from '../../core/util/in-parallel.js';
-import { isForbidden } from '../../drivers/jetstream/jetstream-api.js';
+import { isForbidden } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { consumerMetadata } from '../../drivers/jetstream/reading/service-consumer.js';
 import { listChannels } from '../endpoints/channel-state.js';
 import { listStreams } from '../endpoints/copied-stream.js';

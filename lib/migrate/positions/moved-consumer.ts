@@ -1,9 +1,9 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { nsPerMs } from '../../core/util/clock.js';
-import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
-import type { ConsumerConfig, ConsumerInfo } from '../../drivers/jetstream/jetstream-api.js';
+import { unlessMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
+import type { ConsumerConfig, ConsumerInfo } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { ConsumerIdentity } from '../../drivers/jetstream/jetstream-options.js';
-import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
 import { putWithinLimits } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import { toConsumerName, consumerMetadata, serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
 import type { ConsumerLimits } from '../../drivers/jetstream/reading/service-consumer.js';

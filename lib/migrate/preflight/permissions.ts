@@ -1,4 +1,4 @@
-import { toStreamName } from '../../drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import { getPrivateSubjects } from '../endpoints/private-subjects.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';

@@ -1,7 +1,7 @@
 import { inParallel } from '../../core/util/in-parallel.js';
 import { isOlder, mayMisdirectTraces } from '../../drivers/jetstream/connection/server-version.js';
-import { unlessMissing } from '../../drivers/jetstream/jetstream-api.js';
-import { clusterDefault } from '../../drivers/jetstream/stream-replicas.js';
+import { unlessMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
+import { clusterDefault } from '../../drivers/jetstream/streams/stream-replicas.js';
 import type { ChannelState } from '../endpoints/channel-state.js';
 import { hasCopyLimits } from '../endpoints/copied-stream.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';

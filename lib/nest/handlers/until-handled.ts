@@ -1,6 +1,6 @@
 import { HandlerSkippedError } from '../../core/errors/delivery.js';
 import { notRun, recordValue, takePendingError } from '../patches/pending-error.js';
-import { untilComplete } from '../patches/until-complete.js';
+import { untilComplete } from '../until-complete.js';
 import type { StanContext } from '../stan-context.js';
 
 /**

@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
 
 import { versionAbove } from '../../core/errors/installed-version.js';
-import { isNest10 } from '../patches/nest-versions.js';
+import { isNest10 } from '../compat/nest-versions.js';
 
 const name = '@nestjs/terminus';
 

@@ -9,8 +9,8 @@ import { isObject } from '../../core/options/rules.js';
 import type { StanClientOptions } from '../../core/options/server-and-client.js';
 import { ClientStan } from '../client-stan.js';
 import { SafeLogger } from '../log/log.js';
-import { areRepeats, isOrphaned } from '../patches/repeated-modules.js';
-import type { NestModule } from '../patches/repeated-modules.js';
+import { areRepeats, isOrphaned } from '../compat/repeated-modules.js';
+import type { NestModule } from '../compat/repeated-modules.js';
 import { createClient } from './service-providers.js';
 
 /**

@@ -7,7 +7,7 @@ import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { isError } from '../../core/errors/describe.js';
 import { isPromise } from '../../core/payload/codec.js';
 import { isStanContext } from '../stan-context.js';
-import { createUnsupportedNestError } from './nest-versions.js';
+import { createUnsupportedNestError } from '../compat/nest-versions.js';
 import { patchMethod } from './patch-method.js';
 import { setPendingError } from './pending-error.js';
 import {

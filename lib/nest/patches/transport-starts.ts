@@ -1,7 +1,7 @@
 import type { INestApplication } from '@nestjs/common';
 
-import { getServer } from './nest-versions.js';
-import type { TransportServer } from './nest-versions.js';
+import { getServer } from '../compat/nest-versions.js';
+import type { TransportServer } from '../compat/nest-versions.js';
 import { patchMethod } from './patch-method.js';
 
 /**

@@ -5,7 +5,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import type { ResolvedServerOptions } from '../../core/options/server-and-client.js';
 import { findNatsHandlers } from '../diagnostics/ignored-methods.js';
 import type { RegisteredHandler } from '../handlers/handler-registry.js';
-import type { TransportServer } from '../patches/nest-versions.js';
+import type { TransportServer } from '../compat/nest-versions.js';
 import type { ServerRegistration } from './server-registration.js';
 
 /**

@@ -4,7 +4,7 @@ import type { DynamicModule, FactoryProvider, OnApplicationShutdown } from '@nes
 import { assertObjectIfSet } from '../../core/options/read-options.js';
 import { ClientStan } from '../../nest/client-stan.js';
 import { hasStatus } from '../../nest/module/mock-client.js';
-import { keepDistinct } from '../../nest/patches/nest-versions.js';
+import { keepDistinct } from '../../nest/compat/nest-versions.js';
 import { ServerStan } from '../../nest/server-stan.js';
 import { StanOutbox } from '../../nest/stan-outbox.js';
 import { MissingLag, StanLag } from '../../stan-monitoring/index.js';

@@ -3,7 +3,7 @@ import type { StanSubscriptionOptions } from 'nestjs-stan';
 import { NonRetriableException, RetryLaterException } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { JetStreamApi } from '../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApi } from '../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { contract, emitAll, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';

@@ -4,7 +4,7 @@ import { durableQueue } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { driverChoice } from '../../../lib/core/driver/driver.js';
 import { JetStreamDriver, jetStreamBroker } from '../../../lib/drivers/jetstream/jetstream-driver.js';
-import { toStreamName } from '../../../lib/drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../../lib/drivers/jetstream/streams/jetstream-streams.js';
 import type { VendorConnect } from '../../../lib/drivers/jetstream/connection/vendor-internals.js';
 import { contract, listenerFor } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';

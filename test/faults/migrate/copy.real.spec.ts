@@ -2,7 +2,7 @@ import { StanRecordBuilder } from 'nestjs-stan';
 import { describe, expect, it, vi } from 'vitest';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
 import type { CopyProgress } from '../../../lib/migrate/copy/copy-channels.js';
-import { toStreamName } from '../../../lib/drivers/jetstream/jetstream-streams.js';
+import { toStreamName } from '../../../lib/drivers/jetstream/streams/jetstream-streams.js';
 import { openCaughtUpStreams } from '../../../lib/migrate/open-streams.js';
 import { planMove } from '../../../lib/migrate/plan-move.js';
 import { requestProblems } from '../../../lib/migrate/endpoints/copier-problems.js';

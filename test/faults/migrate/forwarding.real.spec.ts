@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { JetStreamApiError } from '../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { rawHeaders } from '../../../lib/drivers/jetstream/connection/vendor-internals.js';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';

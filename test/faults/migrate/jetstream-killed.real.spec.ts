@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { JetStreamApiError } from '../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { fresh } from '../../support/fresh.js';
 import { seededRandom } from '../nemesis/random.js';

@@ -1,11 +1,18 @@
 import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import { getMinAckFloor } from '../ack-floor.js';
 import { mayLoseEventsInScaleUp } from '../connection/server-version.js';
-import { configurationError, unlessMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, JetStreamApiError, StoredEvent, StreamInfo } from '../jetstream-api.js';
-import { replicaCheck } from '../replica-advice.js';
+import { configurationError, unlessMissing } from '../connection/jetstream-api.js';
+import type {
+  ConsumerInfo,
+  JetStreamApi,
+  JetStreamApiError,
+  StoredEvent,
+  StreamInfo,
+} from '../connection/jetstream-api.js';
+import { replicaCheck } from '../streams/replica-advice.js';
 import type { DueSource } from './due-sources.js';
-import { findDueTime, formatStepDown, schedulePrefix, toDueSubject, toEventSubject } from './schedule.js';
+import { findDueTime } from './schedule.js';
+import { formatStepDown, schedulePrefix, toDueSubject, toEventSubject } from '../streams/delayed-subjects.js';
 import { afterRepair, assertDeliversDelayed } from './server-support.js';
 
 const maxOverdueMs = 30_000;

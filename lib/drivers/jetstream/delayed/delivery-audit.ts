@@ -2,8 +2,8 @@ import { SubscribeFailedError } from '../../../core/errors/connection.js';
 import { errorText } from '../../../core/errors/describe.js';
 import { PeriodicTask } from '../../../core/util/periodic-task.js';
 import type { Reconnector } from '../../shared/reconnector.js';
-import { isForbidden, JetStreamApiError } from '../jetstream-api.js';
-import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { isForbidden, JetStreamApiError } from '../connection/jetstream-api.js';
+import type { JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
 import { checkDelivery } from './check-delivery.js';
 import type { DueSource } from './due-sources.js';
 

@@ -1,11 +1,11 @@
 import { covers } from '../../../core/options/subject-patterns.js';
 import { systemClock } from '../../../core/util/clock.js';
-import { isForbidden, JetStreamApiError } from '../jetstream-api.js';
-import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { isForbidden, JetStreamApiError } from '../connection/jetstream-api.js';
+import type { JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
 import { checkDelivery, toNoStreamError } from './check-delivery.js';
 import { DueSources } from './due-sources.js';
 import type { DueSource } from './due-sources.js';
-import { toEventSubject } from './schedule.js';
+import { toEventSubject } from '../streams/delayed-subjects.js';
 import { assertCapacity, findScheduleStream } from './schedule-stream.js';
 
 /** `undelivered`: events do not reach their stream. `unprotected`: a failure could lose some. `full`: new ones are rejected. */

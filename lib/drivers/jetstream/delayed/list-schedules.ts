@@ -1,7 +1,8 @@
-import { unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi, StoredEvent, StreamInfo } from '../jetstream-api.js';
+import { unlessMissing } from '../connection/jetstream-api.js';
+import type { JetStreamApi, StoredEvent, StreamInfo } from '../connection/jetstream-api.js';
 import { toHeaderText } from '../nats-headers.js';
-import { getDueTime, schedulePrefix, toEventSubject, toScheduleSubject } from './schedule.js';
+import { getDueTime } from './schedule.js';
+import { schedulePrefix, toEventSubject, toScheduleSubject } from '../streams/delayed-subjects.js';
 import { findScheduleStream } from './schedule-stream.js';
 
 /** A delayed event as the schedule stream holds it. */

@@ -3,8 +3,8 @@ import pLimit from 'p-limit';
 import { PublishRefusedError } from '../../../core/errors/publish.js';
 import { pauseFor } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
-import { configurationError, isForbidden, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi } from '../jetstream-api.js';
+import { configurationError, isForbidden, JetStreamApiError, unlessMissing } from '../connection/jetstream-api.js';
+import type { JetStreamApi } from '../connection/jetstream-api.js';
 import { getSchedule } from './schedule.js';
 import type { Schedule } from './schedule.js';
 

@@ -1,9 +1,9 @@
 import { getMinAckFloor } from '../ack-floor.js';
 import { firstWhere, getNextEvent } from '../find-event.js';
-import { getServerTimeMs } from '../jetstream-api.js';
-import type { JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { getServerTimeMs } from '../connection/jetstream-api.js';
+import type { JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
 import type { DueSource } from './due-sources.js';
-import { toDueSubject } from './schedule.js';
+import { toDueSubject } from '../streams/delayed-subjects.js';
 
 /** Without acks nothing shows that a due event has arrived, so it is kept this long. */
 const keptMs = 86_400_000;

@@ -1,9 +1,9 @@
-import { configurationError, isAlreadyExists, JetStreamApiError } from '../jetstream-api.js';
-import type { JetStreamApi, StreamConfig, StreamInfo } from '../jetstream-api.js';
+import { configurationError, isAlreadyExists, JetStreamApiError } from '../connection/jetstream-api.js';
+import type { JetStreamApi, StreamConfig, StreamInfo } from '../connection/jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';
-import { maxFillRatio } from '../own-stream-table.js';
-import { createOwnConfig } from '../stream-config.js';
-import { duePrefix, isScheduleStream, schedulePrefix, toScheduleSubject } from './schedule.js';
+import { maxFillRatio } from '../streams/own-stream-table.js';
+import { createOwnConfig } from '../streams/stream-config.js';
+import { duePrefix, isScheduleStream, schedulePrefix, toScheduleSubject } from '../streams/delayed-subjects.js';
 import { toUnsupportedError } from './server-support.js';
 
 /** An operator may give the subjects to a stream of another name. */

@@ -1,6 +1,6 @@
 import { isOlder } from '../connection/server-version.js';
-import { configurationError } from '../jetstream-api.js';
-import type { JetStreamApiError, StreamConfig } from '../jetstream-api.js';
+import { configurationError } from '../connection/jetstream-api.js';
+import type { JetStreamApiError, StreamConfig } from '../connection/jetstream-api.js';
 
 /**
  * `none`: no message schedules. `plain`: a stream sources due events without acks. `broken`: schedules fire, but the target

@@ -2,9 +2,9 @@ import type { PublishAttemptError } from '../../../core/driver/driver.js';
 import { errorText } from '../../../core/errors/describe.js';
 import { InvalidHeadersError, PublishRefusedError } from '../../../core/errors/publish.js';
 import { classifyApiError } from '../connection/api-errors.js';
-import { JetStreamApiError } from '../jetstream-api.js';
-import type { KnownStream } from '../stream-cache.js';
-import type { PubAck } from './ack-source.js';
+import { JetStreamApiError } from '../connection/jetstream-api.js';
+import type { KnownStream } from '../streams/stream-cache.js';
+import type { PubAck } from '../streams/ack-source.js';
 
 /** The status while an earlier attempt to publish the same event is being stored. */
 const inProgress = 409;

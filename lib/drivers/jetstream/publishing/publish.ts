@@ -1,7 +1,7 @@
 import type { PublishAttemptDone } from '../../../core/driver/driver.js';
 import type { EncodedData } from '../../../core/util/encoded-data.js';
 import type { Replacement } from '../delayed/pending-schedules.js';
-import type { KnownStream } from '../stream-cache.js';
+import type { KnownStream } from '../streams/stream-cache.js';
 
 /** One attempt to publish an event. Its payload, headers and event id are released once it is sent. */
 export interface Publish {

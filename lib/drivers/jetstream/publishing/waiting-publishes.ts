@@ -1,6 +1,6 @@
 import type { DelayedEvents } from '../delayed/delayed-events.js';
-import type { JetStreamStreams } from '../jetstream-streams.js';
-import type { KnownStream } from '../stream-cache.js';
+import type { JetStreamStreams } from '../streams/jetstream-streams.js';
+import type { KnownStream } from '../streams/stream-cache.js';
 import type { Publish } from './publish.js';
 import { toLookupError } from './publish-errors.js';
 

@@ -4,7 +4,7 @@ import { stalledForMs, toStallProblem } from '../../../core/reports/problems.js'
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import type { ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerInfo } from '../connection/jetstream-api.js';
 
 /**
  * Reports a consumer that sends no new events because unacked ones fill its `max_ack_pending`. Only the server can show

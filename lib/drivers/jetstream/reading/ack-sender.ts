@@ -1,5 +1,5 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import type { ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerInfo } from '../connection/jetstream-api.js';
 import { AckConfirmations } from './ack-confirmations.js';
 import { ackText, nakText } from './jetstream-message.js';
 import type { JetStreamMessage, MessageAcks } from './jetstream-message.js';

@@ -6,7 +6,7 @@ import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import type { ConsumerConfig } from '../jetstream-api.js';
+import type { ConsumerConfig } from '../connection/jetstream-api.js';
 
 interface ConsumerNoticesHost {
   readonly clientId: string;

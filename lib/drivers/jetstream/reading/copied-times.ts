@@ -1,7 +1,7 @@
 import type { StartAt } from '../../../core/options/subscription.js';
 import { firstWhere } from '../find-event.js';
-import type { JetStreamApi, StreamConfig } from '../jetstream-api.js';
-import { copiedToKey, stageKey } from '../jetstream-streams.js';
+import type { JetStreamApi, StreamConfig } from '../connection/jetstream-api.js';
+import { copiedToKey, stageKey } from '../streams/jetstream-streams.js';
 
 /**
  * The stream and sequence from which an event was sourced. Source: nats-server 2.15.2 server/stream.go

@@ -1,6 +1,6 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import { configurationError } from '../jetstream-api.js';
-import type { ConsumerConfig, ConsumerInfo, StreamConfig } from '../jetstream-api.js';
+import { configurationError } from '../connection/jetstream-api.js';
+import type { ConsumerConfig, ConsumerInfo, StreamConfig } from '../connection/jetstream-api.js';
 
 /**
  * Checks a consumer that the operator manages.

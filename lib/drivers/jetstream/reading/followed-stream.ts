@@ -5,9 +5,16 @@ import { nsPerMs, pauseFor } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
-import { getServerTimeMs, hasEvents, hasLeader, holds, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
-import type { JetStreamStreams } from '../jetstream-streams.js';
+import {
+  getServerTimeMs,
+  hasEvents,
+  hasLeader,
+  holds,
+  JetStreamApiError,
+  unlessMissing,
+} from '../connection/jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
+import type { JetStreamStreams } from '../streams/jetstream-streams.js';
 import type { AbsoluteStart } from './copied-times.js';
 import { existedAt, isSameConsumer } from './identity.js';
 import type { JetStreamMessage } from './jetstream-message.js';

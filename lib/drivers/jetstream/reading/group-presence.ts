@@ -1,6 +1,6 @@
 import { escapeName } from '../escape-name.js';
 import type { NatsConnection, NatsMessage, NatsSubscription } from '../connection/vendor-internals.js';
-import { isNoResponders } from '../jetstream-api.js';
+import { isNoResponders } from '../connection/jetstream-api.js';
 
 interface GroupPresenceHost {
   /** Unique to this driver. */

@@ -1,4 +1,4 @@
-import type { ConsumerInfo, StreamInfo } from '../jetstream-api.js';
+import type { ConsumerInfo, StreamInfo } from '../connection/jetstream-api.js';
 import { consumerMetadata } from './service-consumer.js';
 
 /** Whether two responses are about the same consumer, rather than a consumer and its replacement. */

@@ -1,5 +1,5 @@
-import { hasEvents, holds, unlessMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { hasEvents, holds, unlessMissing } from '../connection/jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
 
 /** After an event, a subscription is checked when this many heartbeats have passed without another. */
 const checksAfter: ReadonlySet<number> = new Set([3, 6, 10]);

@@ -10,9 +10,9 @@ import {
   isAlreadyExists,
   JetStreamApiError,
   configurationError,
-} from '../jetstream-api.js';
-import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../jetstream-api.js';
-import { isBeingCopied, stageKey } from '../jetstream-streams.js';
+} from '../connection/jetstream-api.js';
+import type { ConsumerConfig, ConsumerInfo, JetStreamApi, StreamConfig } from '../connection/jetstream-api.js';
+import { isBeingCopied, stageKey } from '../streams/jetstream-streams.js';
 import { startInCopy } from './copied-times.js';
 import type { AbsoluteStart } from './copied-times.js';
 import { assertExternalConsumer } from './external-consumer.js';

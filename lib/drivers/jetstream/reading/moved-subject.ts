@@ -2,8 +2,8 @@ import { findAckFloor } from '../ack-floor.js';
 import { firstWhere, getLastEvent, getNextEvent } from '../find-event.js';
 import type { FoundEvent } from '../find-event.js';
 import { sourceHeader } from './copied-times.js';
-import { hasEvents, isForbidden, JetStreamApiError, unlessMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { hasEvents, isForbidden, JetStreamApiError, unlessMissing } from '../connection/jetstream-api.js';
+import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
 import { consumerMetadata } from './service-consumer.js';
 import type { StreamIndex } from './stream-index.js';
 

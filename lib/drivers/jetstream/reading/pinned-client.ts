@@ -2,7 +2,7 @@ import { nsPerMs, pauseFor, realTimeOf } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import { getMinAckFloor } from '../ack-floor.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
-import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerConfig, ConsumerInfo } from '../connection/jetstream-api.js';
 import { DeferredEvents } from './deferred-events.js';
 import { HeldEvents } from './held-events.js';
 import type { PinnedMessage } from './jetstream-message.js';

@@ -10,7 +10,7 @@ import { bytesPerRequest } from '../connection/bytes-per-request.js';
 import { subscriptionProblem } from '../connection/jetstream-connection.js';
 import type { JetStreamWire } from '../connection/outbound-commands.js';
 import type { NatsConnection, NatsMessage } from '../connection/vendor-internals.js';
-import type { ConsumerConfig, JetStreamApi } from '../jetstream-api.js';
+import type { ConsumerConfig, JetStreamApi } from '../connection/jetstream-api.js';
 import { DeliveryCredit } from './delivery-credit.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 

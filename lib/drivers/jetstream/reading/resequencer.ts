@@ -1,7 +1,7 @@
 import type { DriverMessage, DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { queueMicrotask, realTimeOf } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
-import type { ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerInfo } from '../connection/jetstream-api.js';
 import type { PullRequests } from './pull-requests.js';
 
 /** How long the held events wait for the next batch. Deferred events are pending too, but do not arrive. */

@@ -1,6 +1,6 @@
 import { nsPerMs } from '../../../core/util/clock.js';
 import { escapeName } from '../escape-name.js';
-import type { ConsumerConfig, ConsumerInfo } from '../jetstream-api.js';
+import type { ConsumerConfig, ConsumerInfo } from '../connection/jetstream-api.js';
 import type { ConsumerIdentity } from '../jetstream-options.js';
 
 export type ConsumerLimits = Pick<ConsumerConfig, 'ack_wait' | 'max_ack_pending'>;

@@ -1,6 +1,6 @@
-import { hasLeader, holds } from '../jetstream-api.js';
-import type { ConsumerInfo, StreamInfo } from '../jetstream-api.js';
-import { isBeingCopied, stageKey } from '../jetstream-streams.js';
+import { hasLeader, holds } from '../connection/jetstream-api.js';
+import type { ConsumerInfo, StreamInfo } from '../connection/jetstream-api.js';
+import { isBeingCopied, stageKey } from '../streams/jetstream-streams.js';
 import { consumerMetadata } from './service-consumer.js';
 
 /** A consumer that would skip stored events, and its stream at that time. */

@@ -2,9 +2,9 @@ import { covers, isPattern } from '../../../core/options/subject-patterns.js';
 import type { LostRange } from '../../../core/reports/lost-events.js';
 import { nsPerMs } from '../../../core/util/clock.js';
 import { getLastDelivered } from '../ack-floor.js';
-import { getServerTimeMs } from '../jetstream-api.js';
-import type { ConsumerInfo, StreamConfig, StreamInfo } from '../jetstream-api.js';
-import { estimateUnsentSinceMs, getDroppedBeforeMs, hasLimits, isFullWith } from '../retention-limits.js';
+import { getServerTimeMs } from '../connection/jetstream-api.js';
+import type { ConsumerInfo, StreamConfig, StreamInfo } from '../connection/jetstream-api.js';
+import { estimateUnsentSinceMs, getDroppedBeforeMs, hasLimits, isFullWith } from '../streams/retention-limits.js';
 import { isSameConsumer } from './identity.js';
 import type { AckSubject } from './jetstream-message.js';
 

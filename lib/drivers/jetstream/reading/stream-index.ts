@@ -1,7 +1,7 @@
 import { covers, isPattern } from '../../../core/options/subject-patterns.js';
 import type { Clock } from '../../../core/util/clock.js';
-import { isForbidden, unlessMissing } from '../jetstream-api.js';
-import type { JetStreamApi } from '../jetstream-api.js';
+import { isForbidden, unlessMissing } from '../connection/jetstream-api.js';
+import type { JetStreamApi } from '../connection/jetstream-api.js';
 
 /** Maps a consumer name or subject to the streams that have it. */
 type StreamsByName = ReadonlyMap<string, readonly string[]>;

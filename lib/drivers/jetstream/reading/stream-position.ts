@@ -1,7 +1,7 @@
 import { nsPerMs } from '../../../core/util/clock.js';
 import { getAckFloor, getMinAckFloor } from '../ack-floor.js';
-import { isForbidden, isMissing } from '../jetstream-api.js';
-import type { ConsumerInfo, EventSelector, JetStreamApi, StreamInfo } from '../jetstream-api.js';
+import { isForbidden, isMissing } from '../connection/jetstream-api.js';
+import type { ConsumerInfo, EventSelector, JetStreamApi, StreamInfo } from '../connection/jetstream-api.js';
 import { existedAt, isSameConsumer } from './identity.js';
 import type { JetStreamMessage } from './jetstream-message.js';
 import { consumerMetadata } from './service-consumer.js';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { Lease } from '../../../../lib/admin/shared/subject-lock.js';
-import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'] }));
 afterEach(() => void vi.useRealTimers());

@@ -5,7 +5,7 @@ import { MaskReader } from '../../../../lib/admin/shared/mask-reader.js';
 import { Retries } from '../../../../lib/admin/waiting/retries.js';
 import type { RetryRecord, StoredRetry } from '../../../../lib/core/driver/waiting-stream.js';
 import { StanClosedError } from '../../../../lib/core/errors/connection.js';
-import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 
 const service = 'orders';
 

@@ -18,7 +18,7 @@ import {
   toMilliseconds,
 } from '../../../../lib/cli/shared/program.js';
 import { NotConnectedError } from '../../../../lib/core/errors/connection.js';
-import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { testIo } from '../../../support/test-io.js';
 
 interface Options {

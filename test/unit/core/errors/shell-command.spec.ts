@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import { UnusedStreamOptionsError } from '../../../../lib/core/errors/options.js';
 import { shellQuote, formatShellCommand, formatShellOption } from '../../../../lib/core/errors/shell-command.js';
-import { findDifferences, toWarning } from '../../../../lib/drivers/jetstream/existing-stream.js';
+import { findDifferences, toWarning } from '../../../../lib/drivers/jetstream/streams/existing-stream.js';
 
 it.skipIf(process.platform === 'win32')('quotes a name so that a POSIX shell reads it literally', () => {
   const names = ['orders', 'ticket:created', 'заказы', 'two words', "it's", '$HOME', 'a;b', '*', 'a\\b', '"'];

@@ -1,7 +1,7 @@
 // @module-tag slow
 import { describe, expect, it } from 'vitest';
 import { toHttpError } from '../../../../lib/dashboard/server/http-error.js';
-import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { ReadError } from '../../../../lib/drivers/shared/read-events.js';
 
 describe('toHttpError', () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { JetStreamWaitingStream } from '../../../../lib/drivers/jetstream/jetstream-waiting-stream.js';
 
 const stream = { config: { name: 'waiting', subjects: ['hooks:waiting.>'] }, state: { bytes: 0 } };

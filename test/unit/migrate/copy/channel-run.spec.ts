@@ -1,7 +1,7 @@
 // @module-tag slow
 import { expect, it } from 'vitest';
 import type { Driver, DriverMessage } from '../../../../lib/core/driver/driver.js';
-import { JetStreamApiError } from '../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { ChannelRun } from '../../../../lib/migrate/copy/channel-run.js';
 import type { StreamWriter, Written } from '../../../../lib/migrate/copy/stream-writer.js';
 

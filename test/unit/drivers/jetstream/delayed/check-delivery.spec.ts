@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { checkDelivery } from '../../../../../lib/drivers/jetstream/delayed/check-delivery.js';
-import { JetStreamApiError } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 
 describe('checkDelivery', () => {
   it.each([0, 1, 2])('checks the source of an event that falls due after %i requests', async (dueAfter) => {

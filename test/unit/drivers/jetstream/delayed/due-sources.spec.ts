@@ -1,7 +1,7 @@
 // @module-tag slow
 import { describe, expect, it } from 'vitest';
 import { DueSources } from '../../../../../lib/drivers/jetstream/delayed/due-sources.js';
-import { JetStreamApiError } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 
 const ts = '2026-01-01T12:00:00.000Z';
 

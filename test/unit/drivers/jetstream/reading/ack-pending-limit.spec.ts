@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { ConsumerInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import type { ConsumerInfo } from '../../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { AckPendingLimit } from '../../../../../lib/drivers/jetstream/reading/ack-pending-limit.js';
 import { FakeClock } from '../../../../support/fake-clock.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { JetStreamApiError } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import { JetStreamApiError } from '../../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { FollowedStream } from '../../../../../lib/drivers/jetstream/reading/followed-stream.js';
 import { FakeClock, settled } from '../../../../support/fake-clock.js';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { getLastDelivered } from '../../../../../lib/drivers/jetstream/ack-floor.js';
-import type { ConsumerInfo, StreamInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import type { ConsumerInfo, StreamInfo } from '../../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { AckSubject } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import { SkippedEvents } from '../../../../../lib/drivers/jetstream/reading/skipped-events.js';
 

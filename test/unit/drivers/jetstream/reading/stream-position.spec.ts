@@ -1,6 +1,10 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { ConsumerInfo, JetStreamApi, StreamInfo } from '../../../../../lib/drivers/jetstream/jetstream-api.js';
+import type {
+  ConsumerInfo,
+  JetStreamApi,
+  StreamInfo,
+} from '../../../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { AckSubject } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import type { JetStreamMessage } from '../../../../../lib/drivers/jetstream/reading/jetstream-message.js';
 import { StreamPosition } from '../../../../../lib/drivers/jetstream/reading/stream-position.js';
