@@ -1,6 +1,7 @@
 import { digestSeparator, latestDigests } from '../../core/store/digest-history.js';
 import type { Advance, EntityVersion, VersionedEntity } from '../../core/store/event-store.js';
 import { migrationLock } from './migrations.js';
+import { hasBegun } from './pipelining.js';
 import { getCells } from './rows.js';
 import { nameStatement } from './statement-names.js';
 import type { StoreSql } from './store-sql.js';
@@ -15,7 +16,8 @@ export class PostgresVersions<Tx> {
     const { version, first, mode, unknownKey } = entity;
     // RETURNING reads the row after acquiring its lock, so it sees a park that committed in the meantime.
     const values = [...toEntityValues(entity), entity.digest ?? null];
-    const [advanced] = await this.sql.query(tx, nameStatement(this.advanceStatement(entity)), values);
+    const statement = this.advanceStatement(entity, this.sql.isBeginning(tx) ? hasBegun : 'true');
+    const [advanced] = await this.sql.query(tx, nameStatement(statement), values);
     if (advanced !== undefined) {
       this.sql.undoLog.add(tx, advanced, this.stepBack(entity));
       return Number(getCells(advanced)[0]) > version ? 'nextAndParked' : 'next';
@@ -63,21 +65,22 @@ export class PostgresVersions<Tx> {
     );
   }
 
-  private advanceStatement({ version, first, mode }: VersionedEntity): string {
+  /** @param condition - unless it holds, the statement neither locks nor writes */
+  private advanceStatement({ version, first, mode }: VersionedEntity, condition: string): string {
     const { schema } = this.sql;
     if (mode === 'latest') {
       return `INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version, digest)
-                VALUES ($1, $2, $3, $4, CAST($5 AS text))
+                SELECT ${entityPlaceholders}, CAST($4 AS bigint), CAST($5 AS text) WHERE ${condition}
                 ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version, digest = ${extendedDigests}
                  WHERE stored.version < EXCLUDED.version RETURNING parked_to, ${transactionInfoColumn}`;
     }
     // An early event finds no row, so it does not wait for the transaction of its predecessor.
     if (version > first) {
       return `UPDATE ${schema}.versions AS stored SET version = $4, digest = ${extendedDigests}
-               WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = CAST($4 AS bigint) - 1
+               WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = CAST($4 AS bigint) - 1 AND ${condition}
                RETURNING parked_to, ${transactionInfoColumn}`;
     }
-    return `WITH beginning AS MATERIALIZED (SELECT pg_advisory_xact_lock(${this.entityLockKey()}))
+    return `WITH beginning AS MATERIALIZED (SELECT pg_advisory_xact_lock(${this.entityLockKey()}) WHERE ${condition})
             INSERT INTO ${schema}.versions AS stored (consumer, stream, key, version, digest)
               SELECT ${entityPlaceholders}, CAST($4 AS bigint), CAST($5 AS text) FROM beginning
               ON CONFLICT (consumer, stream, key) DO UPDATE SET version = EXCLUDED.version, digest = ${extendedDigests}
