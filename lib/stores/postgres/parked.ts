@@ -12,7 +12,7 @@ import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toPlaceholders
 import type { StoreSql } from './store-sql.js';
 import type { Tables } from './tables.js';
 import { transactionInfoColumn } from './transaction-info.js';
-import type { Statement } from './undo-log.js';
+import type { Statement } from './statement-names.js';
 import { toEntityValues } from './versions.js';
 import type { PostgresVersions } from './versions.js';
 

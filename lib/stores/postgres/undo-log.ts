@@ -8,12 +8,10 @@ import type { TransactionTracker } from './transaction-tracker.js';
 import { failedTransaction } from './database-error.js';
 import type { DatabaseError } from './database-error.js';
 import { getCells } from './rows.js';
+import type { Statement } from './statement-names.js';
 import { parseTransactionInfo } from './transaction-info.js';
 import type { TransactionInfo } from './transaction-info.js';
 import { isConnectionGone } from './transaction-timeouts.js';
-
-/** A statement and its values. */
-export type Statement = readonly [text: string, values: readonly unknown[]];
 
 /**
  * Tracks the store's writes in open transactions, so that they can be undone if a handler commits by itself and then fails.

@@ -6,7 +6,7 @@ import { getCells } from './rows.js';
 import { nameStatement } from './statement-names.js';
 import type { StoreSql } from './store-sql.js';
 import { transactionInfoColumn } from './transaction-info.js';
-import type { Statement } from './undo-log.js';
+import type { Statement } from './statement-names.js';
 
 /** The table `versions`: the last version of each entity that a consumer has applied. */
 export class PostgresVersions<Tx> {
