@@ -8,7 +8,7 @@ import type { BatchScope } from '../core/batches/batch-run.js';
 import type { HandlerDelivery } from '../core/delivery/run.js';
 import { hasBrand, setBrand } from '../core/errors/base.js';
 import { NoTransactionError } from '../core/errors/delivery.js';
-import { mergeHeaders } from '../core/payload/codec.js';
+import { mergeHeaders } from '../core/payload/decoder.js';
 import { findDueTime } from '../core/payload/headers.js';
 import { nsPerMs } from '../core/util/clock.js';
 import { retainShape } from '../core/util/kept-shapes.js';

@@ -7,7 +7,7 @@ import type { Limit } from '../../lib/core/limits/limit.js';
 import { resolveSubscriptionOptions } from '../../lib/core/options/resolve-subscription.js';
 import type { StanSubscriptionOptions } from '../../lib/core/options/subscription.js';
 import { reserveTimeout } from '../../lib/core/options/timeout.js';
-import { decodeJson } from '../../lib/core/payload/codec.js';
+import { decodeJson } from '../../lib/core/payload/decoder.js';
 import { FakeClock, settled } from './fake-clock.js';
 import { FakeMessage } from './fake-driver.js';
 

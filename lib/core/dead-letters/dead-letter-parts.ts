@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
-import { decodeJson } from '../payload/codec.js';
+import { decodeJson } from '../payload/decoder.js';
 import type { DeadLetter } from './dead-letter.js';
 
 /**

@@ -1,7 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import { describeCauses } from '../errors/cause-chain.js';
 import { describeError } from '../errors/describe.js';
-import { decodeJson } from '../payload/codec.js';
+import { decodeJson } from '../payload/decoder.js';
 import {
   decodeHeaders,
   dueTimeField,

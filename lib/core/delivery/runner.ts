@@ -6,7 +6,7 @@ import { isUnfinished, UnfinishedHandlerError } from '../errors/delivery.js';
 import { ignoreRejection } from '../errors/describe.js';
 import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import { getConfiguredAckWaitMs } from '../options/timeout.js';
-import { DecodedEvent } from '../payload/codec.js';
+import { DecodedEvent } from '../payload/decoder.js';
 import { stallLimitMs } from '../reports/problems.js';
 import { realTimeOf } from '../util/clock.js';
 import type { Clock } from '../util/clock.js';

@@ -12,3 +12,13 @@ export class WarningFilter {
     return true;
   }
 }
+
+/** Logs a warning once for each subject and topic. */
+export type WarnOnce = (subject: string, topic: string, text: string) => void;
+
+export function oncePerTopic(warn: (text: string) => void): WarnOnce {
+  const warnings = new WarningFilter();
+  return (subject, topic, text) => {
+    if (warnings.allows(JSON.stringify([subject, topic]))) warn(text);
+  };
+}

@@ -4,7 +4,7 @@ import { inspect, styleText } from 'node:util';
 
 import { describeError, ignoreRejection } from '../../core/errors/describe.js';
 import { printable, printableStack } from '../../core/errors/printable.js';
-import { isPromise } from '../../core/payload/codec.js';
+import { isPromise } from '../../core/util/is-promise.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 
 type Level = 'log' | 'error' | 'warn' | 'debug' | 'verbose' | 'fatal';

@@ -5,7 +5,7 @@ import type { Observable } from 'rxjs';
 
 import type { HandlerDelivery } from '../../core/delivery/run.js';
 import { isError } from '../../core/errors/describe.js';
-import { isPromise } from '../../core/payload/codec.js';
+import { isPromise } from '../../core/util/is-promise.js';
 import { isStanContext } from '../stan-context.js';
 import { createUnsupportedNestError } from '../compat/nest-versions.js';
 import { patchMethod } from './patch-method.js';

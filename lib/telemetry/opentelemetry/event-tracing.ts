@@ -29,7 +29,7 @@ import type {
   RequestAttributes,
   StanTelemetry,
 } from '../../core/options/server-and-client.js';
-import { isPromise } from '../../core/payload/codec.js';
+import { isPromise } from '../../core/util/is-promise.js';
 import { errorType, handleAttributes, publishAttributes, requestAttributes } from './event-attributes.js';
 
 /** Spans around publishes, runs of handlers and requests. */

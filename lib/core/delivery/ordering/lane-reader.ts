@@ -2,7 +2,7 @@ import type { DriverMessage } from '../../driver/driver.js';
 import { UnusableKeyError } from '../../errors/delivery.js';
 import { describeValue, ignoreRejection, errorText } from '../../errors/describe.js';
 import { maxKeyLength } from '../../options/exactly-once.js';
-import { DecodedEvent } from '../../payload/codec.js';
+import { DecodedEvent } from '../../payload/decoder.js';
 import { realTimeOf } from '../../util/clock.js';
 import type { Clock } from '../../util/clock.js';
 import type { TrackedEvent } from '../tracked-event.js';

@@ -6,7 +6,7 @@ import { parseExactly, stringifyExactly } from '../../../../lib/admin/shared/exa
 import { printJsonList } from '../../../../lib/cli/shared/output.js';
 import { createFieldMatcher, getField } from '../../../../lib/admin/shared/payload-fields.js';
 import { isUnreadable, readPayload } from '../../../../lib/admin/shared/payload.js';
-import { decodeJson } from '../../../../lib/core/payload/codec.js';
+import { decodeJson } from '../../../../lib/core/payload/decoder.js';
 import { testIo } from '../../../support/test-io.js';
 
 describe('the payload reader of the commands', () => {

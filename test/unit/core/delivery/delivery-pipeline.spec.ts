@@ -4,7 +4,7 @@ import { decodePayload } from '../../../../lib/core/dead-letters/dead-letter.js'
 import { EventStoreError } from '../../../../lib/core/errors/stores-and-tools.js';
 import { InvalidPayloadError } from '../../../../lib/core/errors/publish.js';
 import { UndecodablePayloadError } from '../../../../lib/core/errors/delivery.js';
-import { DecodedEvent, decodeJson } from '../../../../lib/core/payload/codec.js';
+import { DecodedEvent, decodeJson } from '../../../../lib/core/payload/decoder.js';
 import { FinalFailure, LaterFailure, PipelineHarness } from '../../../support/pipeline-harness.js';
 import { settled } from '../../../support/fake-clock.js';
 

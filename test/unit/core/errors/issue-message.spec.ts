@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { z as z3 } from 'zod/v3';
 import { describeInvalidFields } from '../../../../lib/core/errors/invalid-fields.js';
 import { toChecker } from '../../../../lib/core/payload/checkers.js';
-import { createDecoder } from '../../../../lib/core/payload/codec.js';
+import { createDecoder } from '../../../../lib/core/payload/decoder.js';
 
 const secret = 'x7k2q9';
 const check = async (schema, card: unknown = secret) =>

@@ -1,6 +1,7 @@
 import { MqttRecordBuilder, NatsRecordBuilder, RmqRecordBuilder } from '@nestjs/microservices';
 import { describe, expect, it } from 'vitest';
-import { createDecoder, createEncoder } from '../../../../lib/core/payload/codec.js';
+import { createDecoder } from '../../../../lib/core/payload/decoder.js';
+import { Encoder } from '../../../../lib/core/payload/encoder.js';
 
 const fabric = { sku: 'F1', pattern: 'stripes', data: { width: 140 } };
 
@@ -27,21 +28,23 @@ describe('a deserializer whose result has the fields pattern and data', () => {
 describe('a serializer', () => {
   it.each([fabric, { pattern: 'stripes', data: 1 }])('that returns the data stores all of %j', (message) => {
     const warnings: string[] = [];
-    const encoder = createEncoder({ serialize: ({ data }) => data }, (text) => warnings.push(text));
+    const encoder = new Encoder({ serializer: { serialize: ({ data }) => data } }, (text) => warnings.push(text));
     expect(encoder.encode('fabrics', message)).toBe(JSON.stringify(message));
     expect(warnings).toEqual([]);
   });
 
   it('that returns another pattern, other data and an extra field stores all of it, and warns once', () => {
     const warnings: string[] = [];
-    const encoder = createEncoder({ serialize: () => fabric }, (text) => warnings.push(text));
+    const encoder = new Encoder({ serializer: { serialize: () => fabric } }, (text) => warnings.push(text));
     expect(encoder.encode('fabrics', 1)).toBe(JSON.stringify(fabric));
     expect(encoder.encode('fabrics', 2)).toBe(JSON.stringify(fabric));
     expect(warnings).toEqual([expect.stringContaining('the whole object is stored')]);
   });
 
   it('that returns a packet with another pattern stores its data', () => {
-    const encoder = createEncoder({ serialize: ({ data }) => ({ pattern: 'other', data, source: 'shop' }) });
+    const encoder = new Encoder({
+      serializer: { serialize: ({ data }) => ({ pattern: 'other', data, source: 'shop' }) },
+    });
     expect(encoder.encode('fabrics', fabric)).toBe(JSON.stringify(fabric));
   });
 });
@@ -49,7 +52,7 @@ describe('a serializer', () => {
 describe('the default encoder', () => {
   function encodeTwice(data: unknown) {
     const warnings: string[] = [];
-    const encoder = createEncoder(undefined, (text) => warnings.push(text));
+    const encoder = new Encoder({}, (text) => warnings.push(text));
     expect([encoder.encode('orders', data), encoder.encode('orders', data)]).toContain(JSON.stringify(data));
     return warnings;
   }

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
-import { decodeJson, encodeJson } from '../../../../lib/core/payload/codec.js';
+import { decodeJson } from '../../../../lib/core/payload/decoder.js';
+import { encodeJson } from '../../../../lib/core/payload/encoder.js';
 
 const circle: { self?: unknown } = {};
 circle.self = circle;

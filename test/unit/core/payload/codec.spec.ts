@@ -2,7 +2,9 @@ import { IdentityDeserializer, IncomingRequestDeserializer } from '@nestjs/micro
 import { IdentitySerializer } from '@nestjs/microservices/serializers/identity.serializer.js';
 import { describe, expect, it } from 'vitest';
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
-import { createDecoder, createEncoder, isPromise } from '../../../../lib/core/payload/codec.js';
+import { createDecoder } from '../../../../lib/core/payload/decoder.js';
+import { Encoder } from '../../../../lib/core/payload/encoder.js';
+import { isPromise } from '../../../../lib/core/util/is-promise.js';
 
 const subject = 'ticket:created';
 const json = (value: unknown) => Buffer.from(JSON.stringify(value));
@@ -11,7 +13,7 @@ const sent = (encoded: unknown) => Buffer.from(encoded as string);
 
 describe('without a serializer or deserializer', () => {
   it('the codec encodes and decodes JSON synchronously', () => {
-    const bytes = sent(createEncoder(undefined).encode(subject, { id: 1 }));
+    const bytes = sent(new Encoder({}).encode(subject, { id: 1 }));
     expect(bytes).toEqual(json({ id: 1 }));
     expect(createDecoder({}).decode(subject, bytes)).toEqual({ id: 1 });
   });
@@ -20,7 +22,7 @@ describe('without a serializer or deserializer', () => {
 describe('a custom serializer', () => {
   it('gets the packet and the subject as Nest passes them', () => {
     const seen: unknown[] = [];
-    const encoder = createEncoder({ serialize: (...received) => (seen.push(...received), 'x') });
+    const encoder = new Encoder({ serializer: { serialize: (...received) => (seen.push(...received), 'x') } });
     expect(sent(encoder.encode(subject, { id: 1 }))).toEqual(Buffer.from('x'));
     expect(seen).toEqual([{ pattern: subject, data: { id: 1 } }, { channel: subject }]);
     expect(Object.keys(seen[0] as object)).toEqual(['pattern', 'data']);
@@ -28,7 +30,7 @@ describe('a custom serializer', () => {
 
   it('receives the fields that a dispatch hook has added to the packet', () => {
     const seen: unknown[] = [];
-    const encoder = createEncoder({ serialize: (packet) => (seen.push(packet), 'x') });
+    const encoder = new Encoder({ serializer: { serialize: (packet) => (seen.push(packet), 'x') } });
     expect(sent(encoder.encode(subject, { id: 1 }, { tenant: 'a' }))).toEqual(Buffer.from('x'));
     expect(seen).toEqual([{ pattern: subject, data: { id: 1 }, metadata: { tenant: 'a' } }]);
   });
@@ -40,14 +42,16 @@ describe('a custom serializer', () => {
     ['a packet is sent as the JSON of its data', { pattern: subject, data: { id: 2 } }, json({ id: 2 })],
     ['any other value is sent as its JSON', { id: 3 }, json({ id: 3 })],
   ])('%s, sync or async', async (_what, output, bytes) => {
-    expect(sent(createEncoder({ serialize: () => output }).encode(subject, {}))).toEqual(bytes);
-    const later = createEncoder({ serialize: () => Promise.resolve(output) }).encode(subject, {});
+    expect(sent(new Encoder({ serializer: { serialize: () => output } }).encode(subject, {}))).toEqual(bytes);
+    const later = new Encoder({ serializer: { serialize: () => Promise.resolve(output) } }).encode(subject, {});
     expect(isPromise(later)).toBe(true);
     expect(sent(await later)).toEqual(bytes);
   });
 
   it("can be Nest's identity serializer, which produces plain JSON", () => {
-    expect(sent(createEncoder(new IdentitySerializer()).encode(subject, { id: 4 }))).toEqual(json({ id: 4 }));
+    expect(sent(new Encoder({ serializer: new IdentitySerializer() }).encode(subject, { id: 4 }))).toEqual(
+      json({ id: 4 }),
+    );
   });
 
   it.each<[string, unknown]>([
@@ -57,23 +61,27 @@ describe('a custom serializer', () => {
     const fail = () => {
       throw thrown as Error;
     };
-    expect(() => createEncoder({ serialize: fail }).encode(subject, 1)).toThrow(SerializationFailedError);
-    const later = createEncoder({ serialize: async () => fail() }).encode(subject, 1);
+    expect(() => new Encoder({ serializer: { serialize: fail } }).encode(subject, 1)).toThrow(SerializationFailedError);
+    const later = new Encoder({ serializer: { serialize: async () => fail() } }).encode(subject, 1);
     await expect(later).rejects.toThrow(/serializer failed: schema/);
     await expect(later).rejects.toMatchObject({ cause: thrown });
     await expect(later).rejects.toBeInstanceOf(SerializationFailedError);
   });
 
   it('fails with a typed error when its result cannot be encoded, and passes a typed error through', async () => {
-    expect(() => createEncoder({ serialize: () => undefined }).encode(subject, 1)).toThrow(SerializationFailedError);
+    expect(() => new Encoder({ serializer: { serialize: () => undefined } }).encode(subject, 1)).toThrow(
+      SerializationFailedError,
+    );
     await expect(
-      createEncoder({ serialize: () => Promise.resolve(undefined) }).encode(subject, 1),
+      new Encoder({ serializer: { serialize: () => Promise.resolve(undefined) } }).encode(subject, 1),
     ).rejects.toBeInstanceOf(SerializationFailedError);
     const own = new SerializationFailedError('mine');
     expect(() =>
-      createEncoder({
-        serialize: () => {
-          throw own;
+      new Encoder({
+        serializer: {
+          serialize: () => {
+            throw own;
+          },
         },
       }).encode(subject, 1),
     ).toThrow(own);

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { createDecoder, outboxEnvelope } from '../../../../lib/core/payload/codec.js';
+import { createDecoder, outboxEnvelope } from '../../../../lib/core/payload/decoder.js';
 import { parseJson } from '../../../../lib/core/payload/long-integers.js';
 
 const id = '1790000000000000123';

@@ -65,6 +65,15 @@ describe('an emitted event', () => {
     expect(unhandled).toEqual([]);
   });
 
+  it.each([1, 2, 3, 100])('does not report an error that is awaited %i microtasks later', async (count) => {
+    const { event, unhandled } = make();
+    event.settle(new Error('lost'), undefined);
+    for (let step = 0; step < count; step += 1) await Promise.resolve();
+    await expect(Promise.resolve(event)).rejects.toThrow('lost');
+    await nextTurn();
+    expect(unhandled).toEqual([]);
+  });
+
   it('gives a late subscriber the receipt', async () => {
     const { event } = make();
     event.settle(undefined, receipt);

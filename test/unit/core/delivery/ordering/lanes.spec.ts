@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { StanSubscriptionOptions } from '../../../../../lib/core/options/subscription.js';
-import { decodeJson } from '../../../../../lib/core/payload/codec.js';
+import { decodeJson } from '../../../../../lib/core/payload/decoder.js';
 import { FinalFailure, LaterFailure, makeMessage, PipelineHarness } from '../../../../support/pipeline-harness.js';
 import type { ArrivalOptions } from '../../../../support/pipeline-harness.js';
 import { latch } from '../../../../support/wait.js';

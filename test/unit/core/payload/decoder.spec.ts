@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 
-import { decodeJson, decodeJsonMessage } from '../../../../lib/core/payload/codec.js';
+import { decodeJson, decodeJsonMessage } from '../../../../lib/core/payload/decoder.js';
 
 /** The return value of a call, or the error it throws. */
 function captureOutcome(read: () => unknown): unknown {

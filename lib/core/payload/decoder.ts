@@ -1,31 +1,12 @@
-import { errorText } from '../errors/describe.js';
-import { SerializationFailedError } from '../errors/publish.js';
 import { withoutQuotedJson } from '../errors/syntax-error.js';
-import type {
-  LongIntegers,
-  ResolvedServerOptions,
-  StanDeserializer,
-  StanSerializer,
-} from '../options/server-and-client.js';
-import { encodeText } from '../util/encoded-data.js';
-import type { EncodedData } from '../util/encoded-data.js';
+import type { LongIntegers, ResolvedServerOptions, StanDeserializer } from '../options/server-and-client.js';
+import { isPromise } from '../util/is-promise.js';
 import { decodeUtf8 } from '../util/utf8.js';
-import { WarningFilter } from '../util/warning-filter.js';
+import { oncePerTopic } from '../util/warning-filter.js';
+import type { WarnOnce } from '../util/warning-filter.js';
 import { decodeHeaders, isHeaderName } from './headers.js';
-import { assertNoForeignRecord, isSerializationError, toJsonText } from './json-limits.js';
 import { parseJson } from './long-integers.js';
-
-/**
- * Encodes data to bytes. Synchronous without a custom serializer, so a caller that checks {@link isPromise} allocates
- * no promise per event.
- */
-export interface Encoder {
-  /**
-   * Encodes the payload of an event. A custom serializer also receives the `metadata` from Nest's dispatch hook; JSON
-   * holds only the data. Throws, or rejects with, a SerializationFailedError.
-   */
-  encode(subject: string, data: unknown, metadata?: unknown): EncodedData | Promise<EncodedData>;
-}
+import { hasPatternAndData, isPacket } from './packet.js';
 
 /**
  * Decodes bytes to data. Synchronous without a custom deserializer, so a caller that checks {@link isPromise} allocates
@@ -48,23 +29,6 @@ export class JsonDecoder implements Decoder {
   }
 }
 
-/** Creates the client's encoder: the custom serializer, or JSON. `warn` is called once per subject for binary data. */
-export function createEncoder(serializer: StanSerializer | undefined, warn?: (text: string) => void): Encoder {
-  const warnOnce = warn === undefined ? undefined : oncePerTopic(warn);
-  if (serializer !== undefined) return new CustomEncoder(serializer, warnOnce);
-  return { encode: (subject, data) => encodeJson(data, warnOnce, subject) };
-}
-
-/** Logs a warning once for each subject and topic. */
-type WarnOnce = (subject: string, topic: string, text: string) => void;
-
-function oncePerTopic(warn: (text: string) => void): WarnOnce {
-  const warnings = new WarningFilter();
-  return (subject, topic, text) => {
-    if (warnings.allows(JSON.stringify([subject, topic]))) warn(text);
-  };
-}
-
 /** Creates the server's decoder: the custom deserializer, or JSON. */
 export function createDecoder(
   { deserializer, longIntegers }: Partial<Pick<ResolvedServerOptions, 'deserializer' | 'longIntegers'>>,
@@ -72,57 +36,6 @@ export function createDecoder(
 ): Decoder {
   if (deserializer === undefined) return new JsonDecoder(longIntegers);
   return new CustomDecoder(deserializer, longIntegers, warn === undefined ? undefined : oncePerTopic(warn));
-}
-
-/** Whether a value is a thenable. Parsed JSON never is, since JSON has no functions. */
-export function isPromise(value: unknown): value is Promise<unknown> {
-  return typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function';
-}
-
-class CustomEncoder implements Encoder {
-  constructor(
-    private readonly serializer: StanSerializer,
-    private readonly warnOnce: WarnOnce | undefined,
-  ) {}
-
-  encode(subject: string, data: unknown, metadata?: unknown): EncodedData | Promise<EncodedData> {
-    const packet = metadata === undefined ? { pattern: subject, data } : { pattern: subject, data, metadata };
-    let output: unknown;
-    try {
-      output = this.serializer.serialize(packet, { channel: subject });
-    } catch (error) {
-      throw serializerFailed(error);
-    }
-    return isPromise(output) ? this.awaitOutput(subject, data, output) : this.toBytes(subject, data, output);
-  }
-
-  private async awaitOutput(subject: string, data: unknown, output: PromiseLike<unknown>): Promise<EncodedData> {
-    let settled: unknown;
-    try {
-      settled = await output;
-    } catch (error) {
-      throw serializerFailed(error);
-    }
-    return this.toBytes(subject, data, settled);
-  }
-
-  /** Bytes and strings are the payload itself; a packet, as Nest's serializers return it, holds the data to encode. */
-  private toBytes(subject: string, data: unknown, output: unknown): EncodedData {
-    if (!(output instanceof Uint8Array) && typeof output !== 'string')
-      return encodeJson(this.unwrap(subject, data, output), this.warnOnce, subject);
-    assertNoForeignRecord(data);
-    return typeof output === 'string' ? encodeText(output) : output;
-  }
-
-  private unwrap(subject: string, data: unknown, output: unknown): unknown {
-    if (!hasPatternAndData(output) || output === data) return output;
-    if (output.data === data || isPacket(subject, output)) return output.data;
-    const text =
-      `the serializer returned "pattern" and "data" among other fields for "${subject}", so the whole object is ` +
-      'stored; to say what the data is, return { pattern: options.channel, data }';
-    this.warnOnce?.(subject, 'packet', text);
-    return output;
-  }
 }
 
 class CustomDecoder implements Decoder {
@@ -166,57 +79,8 @@ class CustomDecoder implements Decoder {
   }
 }
 
-interface Packet {
-  readonly pattern: unknown;
-  readonly data: unknown;
-  readonly metadata?: unknown;
-}
-
-const packetFields: ReadonlySet<string> = new Set(['pattern', 'data', 'id', 'metadata', 'headers']);
-
-export function hasPatternAndData(value: unknown): value is Packet {
-  return typeof value === 'object' && value !== null && 'pattern' in value && 'data' in value;
-}
-
-/** Tells a packet from a message that happens to have its fields: a packet names the subject, or has nothing else. */
-function isPacket(subject: string, value: Packet): boolean {
-  return value.pattern === subject || Object.keys(value).every((field) => packetFields.has(field));
-}
-
-function serializerFailed(error: unknown): SerializationFailedError {
-  if (isSerializationError(error)) return error;
-  return new SerializationFailedError(`the serializer failed: ${errorText(error)}`, { cause: error });
-}
-
 /** The character that a decoder substitutes for invalid UTF-8. */
 const replacement = '\uFFFD';
-
-/**
- * Encodes data as plain JSON, so that a client in any language can read it.
- * @throws SerializationFailedError (STAN_SERIALIZATION_FAILED) for `undefined`, a function, a symbol, a BigInt, a
- * circular reference, and whatever JSON would turn into `{}` or `null`
- */
-export function encodeJson(data: unknown, warnOnce?: WarnOnce, subject = ''): EncodedData {
-  if (data instanceof JsonText) return encodeText(data.text);
-  const text = toJsonText(data, 'event');
-  if (text === undefined) throw new SerializationFailedError('it is undefined');
-  if (ArrayBuffer.isView(data)) {
-    const advice = 'to publish the bytes themselves, set a serializer that returns them, and a deserializer';
-    const warning = `the data for "${subject}" is binary, and is stored as JSON with a number for each element; ${advice}`;
-    warnOnce?.(subject, 'bytes', warning);
-  }
-  return encodeText(text);
-}
-
-/** A payload that a contract has serialized and checked, which saves serializing it again. */
-export class JsonText {
-  constructor(readonly text: string) {}
-
-  /** For the encoder of another copy of this package. */
-  toJSON(): unknown {
-    return JSON.parse(this.text);
-  }
-}
 
 /**
  * Parses a JSON payload. An empty payload is `undefined`, and a byte order mark is skipped. Invalid UTF-8 is rejected,

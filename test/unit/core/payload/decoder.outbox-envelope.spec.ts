@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { DecodedEvent, createDecoder, mergeHeaders, outboxEnvelope } from '../../../../lib/core/payload/codec.js';
+import { DecodedEvent, createDecoder, mergeHeaders, outboxEnvelope } from '../../../../lib/core/payload/decoder.js';
 import { encodeHeaders } from '../../../../lib/core/payload/headers.js';
 
 const subject = 'order:placed';

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
 import { assertEmittable } from '../../../../lib/core/payload/json-limits.js';
-import { encodeJson, createEncoder } from '../../../../lib/core/payload/codec.js';
+import { encodeJson, Encoder } from '../../../../lib/core/payload/encoder.js';
 import { toJsonText } from '../../../../lib/core/payload/json-limits.js';
 
 const pending: [string, () => unknown, RegExp][] = [
@@ -93,7 +93,7 @@ describe('data that JSON would turn into {} or null', () => {
   });
 
   it('is rejected when a serializer returns it', () => {
-    const encoder = createEncoder({ serialize: ({ data }) => data });
+    const encoder = new Encoder({ serializer: { serialize: ({ data }) => data } });
     expect(() => encoder.encode('orders', { tags: new Set() })).toThrow('"tags": ');
   });
 
