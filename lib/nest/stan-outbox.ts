@@ -11,7 +11,7 @@ import { InvalidHeadersError, PayloadTooLargeError } from '../core/errors/publis
 import { assertObjectIfSet } from '../core/options/read-options.js';
 import { isObject } from '../core/options/rules.js';
 import { isEventStore } from '../core/options/server-and-client.js';
-import { DatabaseClock } from '../core/outbox/database-clock.js';
+import type { DatabaseTime } from '../core/outbox/database-clock.js';
 import { OutboxMonitor } from '../core/outbox/outbox-monitor.js';
 import { OutboxRelay } from '../core/outbox/relay.js';
 import type { StanOutboxOptions } from '../core/payload/headers.js';
@@ -65,7 +65,6 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   >();
   /** The first `add()` may prepare the outbox. In its async context, nestjs-cls would join the app's transaction. */
   private readonly startContext = new AsyncResource(StanOutbox.name);
-  private readonly databaseClock = new DatabaseClock();
   private readonly scheduler = new OutboxScheduler({
     now: () => this.now(),
     onNextDueTime: (dueAtMs) => this.clock.stopAt?.(dueAtMs),
@@ -79,6 +78,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   private statusSubscription: Subscription | undefined;
   private stopping: Promise<void> | undefined;
   private clock = systemClock;
+  /** How far `clock` is ahead of the `Date` from which a delay is computed. */
+  private getClockAheadMs = (): number => 0;
   private hasPublished = false;
 
   /** @internal */
@@ -237,6 +238,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   /** Makes delayed events fall due by the clock of a test. @internal */
   followClock(clock: Clock): void {
     this.clock = clock;
+    this.getClockAheadMs = () => clock.epochMs() - Date.now();
   }
 
   /** Makes the test's clock stop for schedules that an earlier app has saved. */
@@ -282,7 +284,7 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   }
 
   private now(): number {
-    return Math.round(this.clock.epochMs() + this.databaseClock.skewMs);
+    return Math.round(this.clock.epochMs() + this.setup.databaseClock.skewMs);
   }
 
   private assertEnabled(): void {
@@ -370,9 +372,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
 
   private toNewEvent({ subject, id, key, headerText, payload, atMs, hasDate, ttlMs }: EncodedEvent): NewOutboxEvent {
     const now = this.now();
-    const advancedMs = this.clock === systemClock ? 0 : this.clock.epochMs() - Date.now();
     // A delay was added to this process's clock, whereas a date is the same on every clock.
-    const shiftMs = advancedMs + (hasDate ? 0 : this.databaseClock.skewMs);
+    const shiftMs = this.getClockAheadMs() + (hasDate ? 0 : this.setup.databaseClock.skewMs);
     const dueAtMs = atMs === undefined ? undefined : Math.round(atMs + shiftMs);
     return {
       subject,
@@ -390,13 +391,13 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
   private async prepareWrite(tx: Tx, subject: string): Promise<void> {
     const { store } = this.open();
     if (!this.isPrepared) await (store.prepareInTransaction?.(tx, subject) ?? this.prepare());
-    if (!this.databaseClock.isSynchronized) await this.synchronizeClock({ tx, subject });
+    if (!this.setup.databaseClock.isSynchronized) await this.synchronizeClock({ tx, subject });
   }
 
   private async synchronizeClock(within: Parameters<NonNullable<OutboxStore['readClock']>>[0]): Promise<void> {
     const { store } = this.open();
     const readClock = store.readClock?.bind(store, within);
-    if (readClock !== undefined && !this.setup.isInHarness) await this.databaseClock.synchronize(readClock);
+    if (readClock !== undefined) await this.setup.databaseClock.synchronize(readClock);
   }
 
   private readStats(): Promise<OutboxStats> {
@@ -474,7 +475,8 @@ export class StanOutbox<TEvents extends Record<string, any> = any, Tx = unknown>
       connect: () => client.connect(),
       fireSchedules: (round, limit) => this.scheduler.fire(round, limit),
       now: () => this.now(),
-      synchronizeClock: (signal) => (this.databaseClock.isSynchronized ? undefined : this.synchronizeClock({ signal })),
+      synchronizeClock: (signal) =>
+        this.setup.databaseClock.isSynchronized ? undefined : this.synchronizeClock({ signal }),
       onTrouble: () => void monitor.refresh(),
     });
     const monitor = new OutboxMonitor({
@@ -540,8 +542,7 @@ interface StanOutboxSetup {
   readonly outboxRelay: boolean | undefined;
   /** An `AppKind`; see there. */
   readonly app: { readonly isContext: boolean; onTransportStart: (() => void) | undefined };
-  /** In the test harness, events become due by the test's clock instead of the database's. */
-  readonly isInHarness: boolean;
+  readonly databaseClock: DatabaseTime;
   /** Set in the test harness; see `TestEnvironment`. */
   readonly nameOutbox?: ((service: string, store: object) => string) | undefined;
 }

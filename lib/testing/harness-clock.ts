@@ -6,6 +6,7 @@ import type { Clock } from '../core/util/clock.js';
 import type { ServerStan } from '../nest/server-stan.js';
 import type { StanOutbox } from '../nest/stan-outbox.js';
 import { createAppClock } from './app-clock.js';
+import { harnessTuning } from './harness-tuning.js';
 
 /** How long `advance()` waits at one stop for the handlers that it has started. Unit: milliseconds of real time. */
 const maxHandlerWaitMs = 1_000;
@@ -41,7 +42,7 @@ export class HarnessClock {
     this.servers.push(server);
     // Time stands still here. No event precedes the first app, so an age of 1 ms lets `startAt: 'new'` cover its own events.
     const ageMs = isFirstApp ? 1 : 0;
-    if (this.appClock !== undefined) server.serverLifecycle.useClock(this.appClock, ageMs);
+    if (this.appClock !== undefined) server.serverLifecycle.useClock(this.appClock, harnessTuning, ageMs);
   }
 
   addOutbox(outbox: StanOutbox): void {

@@ -49,6 +49,8 @@ export async function startApp(
     onDriverReplaced: harness.onDriverReplaced,
     onClosable,
     nameOutbox,
+    // Events become due by the test's clock.
+    databaseClock: { isSynchronized: true, skewMs: 0, synchronize: () => Promise.resolve() },
     onOutbox: (created) => {
       const outbox = created as StanOutbox;
       onClosable({ close: () => outbox.onModuleDestroy() });

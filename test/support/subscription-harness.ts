@@ -4,6 +4,7 @@ import { resolveSubscriptionOptions } from '../../lib/core/options/resolve-subsc
 import type { StanSubscriptionOptions } from '../../lib/core/options/subscription.js';
 import { reserveTimeout } from '../../lib/core/options/timeout.js';
 import { HandlerSubscription } from '../../lib/nest/subscriptions/handler-subscription.js';
+import { defaultTuning } from '../../lib/nest/subscriptions/server-tuning.js';
 import { FakeClock, settled } from './fake-clock.js';
 import { FakeDriver } from './fake-driver.js';
 import type { FakeDelivery } from './fake-driver.js';
@@ -14,7 +15,15 @@ export const ackWaitMs = 10_000;
 /** A `HandlerSubscription` in a durable group on a fake driver, with a handler whose runs the test completes. */
 export async function createSubscription(
   given: StanSubscriptionOptions = {},
-  { subscribed = {}, setup = {}, server = {}, isNewService = false, clock = new FakeClock(), isPaused = false } = {},
+  {
+    subscribed = {},
+    setup = {},
+    server = {},
+    isNewService = false,
+    clock = new FakeClock(),
+    tuning = defaultTuning,
+    isPaused = false,
+  } = {},
 ) {
   const driver = new FakeDriver();
   await driver.connect();
@@ -59,6 +68,7 @@ export async function createSubscription(
     {
       driver,
       clock,
+      tuning,
       events,
       options: { connection: { clientId: 'orders-0' }, drainTimeoutMs: 1, ...server },
       getAppAgeMs: () => 2_000,

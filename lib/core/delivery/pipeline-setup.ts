@@ -43,6 +43,8 @@ export interface DeliveryPipelineSetup {
   readonly isCronJob?: boolean | undefined;
   /** See `Driver.canExtendAckWait`. It selects the `AckWaitPolicy`. */
   readonly canExtendAckWait?: boolean | undefined;
+  /** With `'onDelivery'`, replaces the reserve: the ack wait that a queued event needs in order to start. */
+  readonly ackOnStartReserveMs?: number | undefined;
   /** The claims of the handler's queue group; see `usesClaims()`. */
   readonly claims?: EventClaims | undefined;
   /** See `DriverSubscription.peers`. Returns undefined while the subscription is closed. */

@@ -180,8 +180,7 @@ export class StanSubscription implements DriverSubscription {
 
   /**
    * Makes the server write a resumed durable to disk. It flushes a channel's subscriptions only when a new subscription
-   * is created [STAN-DUR-5], so this opens a temporary one. That is skipped on the embedded broker, which always
-   * flushes, because users' tests would see the extra subscription.
+   * is created [STAN-DUR-5], so this opens a temporary one.
    */
   private flush(attachment: Attachment): Promise<void> {
     const { session } = attachment;
@@ -192,7 +191,7 @@ export class StanSubscription implements DriverSubscription {
       if (!attachment.isLive()) return;
       const isInTime = session.clock.nowMs() < deadlineMs;
       try {
-        if (!session.isAtEmbeddedBroker()) await probeChannel(session, this.request.subject, 'new');
+        if (session.serverTraits.needsProbes) await probeChannel(session, this.request.subject, 'new');
         attachment.isFlushed = isInTime;
       } catch {
         // `detachIfUnflushed()` reopens the durable if the server restarts.
@@ -212,8 +211,7 @@ export class StanSubscription implements DriverSubscription {
       const startAt = request.resumeAt(serverChanged);
       return startAt === 'first' ? startAt : { agoMs: this.unservedMs(session) };
     }
-    // Users' tests would see the probe as an extra subscription at the end of each pause.
-    if (session === lastSession && session.isAtEmbeddedBroker()) return request.resumeAt(false);
+    if (session === lastSession && !session.serverTraits.needsProbes) return request.resumeAt(false);
     const isAnother = await this.isAnotherChannel(session, serverChanged);
     if (isAnother) {
       this.lastSequence = 0;
@@ -237,7 +235,7 @@ export class StanSubscription implements DriverSubscription {
     const { lastSequence, lastTimestampNs, request } = this;
     // Outside a queue group it is safe to start over, since this process knows every event that was handled.
     if (lastSequence === 0 || (serverChanged && request.queueGroup === undefined)) return serverChanged;
-    const waitMs = serverChanged && session.isAtEmbeddedBroker() ? embeddedSilenceMs : this.options.connectTimeoutMs;
+    const waitMs = (serverChanged ? session.serverTraits.silenceMs : undefined) ?? this.options.connectTimeoutMs;
     const event = await probeChannel(session, request.subject, { sequence: lastSequence }, waitMs);
     const channel = compareChannel({ sequence: lastSequence, timestampNs: lastTimestampNs }, event);
     // A silent channel is new, or all of its events have expired. In both cases, starting over repeats nothing.
@@ -317,9 +315,6 @@ export class StanSubscription implements DriverSubscription {
     });
   }
 }
-
-/** The embedded broker sends a stored event right after its confirmation, so a short silence means there is none. */
-const embeddedSilenceMs = 100;
 
 /** One subscription in one session. It ends with the session, or when it is closed. */
 class Attachment implements MessageOrigin {

@@ -7,6 +7,7 @@ import type { ResolvedConnectionOptions } from '../../core/options/connection.js
 import { inParallel, subscribeConcurrency } from '../../core/util/in-parallel.js';
 import type { Reconnector } from '../shared/reconnector.js';
 import { tooManySubscriptions } from './server-errors.js';
+import { realServer } from './server-traits.js';
 import { getErrorText } from './stan-error-mapping.js';
 import type { StanSession } from './stan-session.js';
 import { StanSubscription } from './stan-subscription.js';
@@ -41,7 +42,7 @@ export class StanSubscriptions {
     );
     if (previous instanceof StanSubscription) subscription.continueFrom(previous);
     this.open.add(subscription);
-    let limitRetries = this.currentSession()?.isAtEmbeddedBroker() === true ? 0 : maxLimitRetries;
+    let limitRetries = (this.currentSession()?.serverTraits ?? realServer).maxLimitRetries;
     const isFinal = (error: StanError): boolean => {
       if (!getErrorText(error.cause).includes(tooManySubscriptions)) return !error.retryable;
       limitRetries -= 1;
@@ -126,9 +127,6 @@ export class StanSubscriptions {
     return session;
   }
 }
-
-/** The probe of another handler or instance may hold the last slot of `max_subs` for a moment. */
-const maxLimitRetries = 3;
 
 /** When to stop retrying a subscription. */
 interface AttachAttempts {

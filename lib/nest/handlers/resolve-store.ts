@@ -28,15 +28,28 @@ export function assertHandlerSetup(store: StanEventStore): void {
   if (isError(error)) throw error;
 }
 
+/** How the start treats a `@StanCron` that STAN cannot run. A remedy is appended to the error's message. */
+export interface StanCronRules {
+  readonly storeRemedy: string;
+  readonly overlapRemedy: string;
+  /** Accepts `noOverlap`, without its effect, in an app that has handlers with `inbox` or `version`. */
+  readonly allowsOverlapBesideTransactions: boolean;
+}
+
+export const defaultStanCronRules: StanCronRules = {
+  storeRemedy: '',
+  overlapRemedy: ', or remove the option',
+  allowsOverlapBesideTransactions: false,
+};
+
 /** STAN does not deduplicate, so the event store decides which instance publishes a due time. */
 export function resolveCronStore(
   options: ResolvedServerOptions,
   handlers: readonly SubscribableHandler[],
-  isInHarness: boolean,
+  remedy: string,
 ): StanEventStore | undefined {
   const scheduled = handlers.find(({ cron }) => cron?.isOff === false);
   if (scheduled === undefined || options.connection.driver !== undefined) return undefined;
-  const remedy = isInHarness ? adviseHarness("server: { store: new MemoryEventStore() }, broker: 'jetstream'") : '';
   return requireStore(options, `the @StanCron of ${scheduled.name} on NATS Streaming`, remedy);
 }
 
@@ -44,17 +57,12 @@ export function resolveCronStore(
 export function assertNoOverlapSupported(
   options: ResolvedServerOptions,
   handlers: readonly SubscribableHandler[],
-  isInHarness: boolean,
+  remedy: string,
 ): void {
   const exclusive = handlers.find(({ cron }) => cron?.isOff === false && cron.noOverlap);
   if (exclusive === undefined || options.connection.driver !== undefined) return;
-  const remedy = isInHarness ? adviseHarness("broker: 'jetstream'") : ', or remove the option';
   const conflict = `is not supported on NATS Streaming; use JetStream${remedy}`;
   throw new InvalidOptionError('noOverlap', 'false', true, { owner: exclusive.name, conflict });
-}
-
-function adviseHarness(remedy: string): string {
-  return ` (pass the test harness ${remedy}, or schedules: false)`;
 }
 
 /** With `inbox` or `version`, the event store counts the runs of an event. */

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import type { Environment } from '../../core/environment/environment.js';
+import type { DatabaseTime } from '../../core/outbox/database-clock.js';
 
 /** Points a service at a test harness's broker, whatever its options and the environment say. */
 export interface TestEnvironment {
@@ -19,6 +20,8 @@ export interface TestEnvironment {
   readonly onServer?: (server: object) => void;
   /** Returns the name under which a service keeps its outbox in this store. */
   readonly nameOutbox?: (service: string, store: object) => string;
+  /** Replaces the clock of the database, by which outbox events become due. */
+  readonly databaseClock?: DatabaseTime;
   /** Called with the `StanOutbox` of a service. */
   readonly onOutbox?: (outbox: object) => void;
   /** Called with each client and app, which the harness closes if the start fails. */

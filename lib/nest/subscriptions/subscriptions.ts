@@ -42,7 +42,6 @@ import { ControlChannel } from './control-channel.js';
 import { CronJobs } from './cron-jobs.js';
 import { describeActivity, describeInstance, listAckedReplays } from './describe-instance.js';
 import { HandlerFactory } from './handler-factory.js';
-import { manualAckGraceMs } from './handler-subscription.js';
 import type { HandlerLoad, HandlerSubscription, SubscriptionState } from './handler-subscription.js';
 import { Pauses } from './pauses.js';
 import type { PauseOptions } from './pauses.js';
@@ -455,13 +454,12 @@ export class Subscriptions {
     const hasTimedOut = !(await isDoneWithin(drainTimeoutMs, idle));
     // The wait for acks does not count, or an app that acks in a shutdown hook would have less time to publish there.
     this.drained = { tookMs: systemClock.nowMs() - startedAtMs, hasTimedOut, idle };
-    // A test harness closes at once, also with events that a test has left unacked.
-    if (!hasTimedOut && this.context.clock.realTime === undefined) {
+    if (!hasTimedOut) {
       const leftMs = Math.max(0, startedAtMs + drainTimeoutMs - systemClock.nowMs());
       const acked = Promise.all([...subscriptions].map(({ pipeline }) => pipeline.table.whenAcked()));
-      await isDoneWithin(Math.min(manualAckGraceMs, leftMs), acked);
+      await isDoneWithin(Math.min(this.context.tuning.drainAckGraceMs, leftMs), acked);
+      return;
     }
-    if (!hasTimedOut) return;
     const timeout = new DrainTimeoutError(drainTimeoutMs, running(), this.publisher.pendingCount());
     events.log.warn(timeout.message);
     this.publisher.close();

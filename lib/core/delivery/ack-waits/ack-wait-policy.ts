@@ -31,13 +31,14 @@ export abstract class AckWaitPolicy {
 
   /** Whether a queued event may start now. */
   mayStart(event: TrackedEvent, nowMs: number): boolean {
+    let requiredMs: number | undefined;
     if (acksOnStart(this.setup.options)) {
       // No other instance can have it, and its redelivery is skipped as handled.
       if (!this.isShared) return true;
-      // A test harness needs no margin: its acks take no time, and its clock would not advance to the redelivery.
-      if (this.setup.clock.realTime !== undefined) return event.ackWaitLeftMs(nowMs) > 0;
+      requiredMs = this.setup.ackOnStartReserveMs;
     }
-    return event.ackWaitLeftMs(nowMs) > this.getRequiredMs(event, nowMs) && !this.isRetired(event);
+    requiredMs ??= this.getRequiredMs(event, nowMs);
+    return event.ackWaitLeftMs(nowMs) > requiredMs && !this.isRetired(event);
   }
 
   /** Whether the event came through an extra subscription that is closing, so that the server will redeliver it. */

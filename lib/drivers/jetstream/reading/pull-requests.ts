@@ -2,7 +2,6 @@ import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { isOneAtATimeMember } from '../../../core/options/shared-group.js';
 import { backoffDelayMs } from '../../../core/util/backoff.js';
 import { nsPerMs } from '../../../core/util/clock.js';
-import { systemClock } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { Reconnector } from '../../shared/reconnector.js';
 import { classifyPullStatus } from '../connection/api-errors.js';
@@ -37,7 +36,7 @@ interface PullListener {
  * How long after the ack wait the server may take to queue a redelivery. A pull that arrives earlier gets the next event
  * instead. Source: nats-server 2.15.2 server/consumer.go (checkPending).
  */
-const redeliveryMarginMs = 500;
+const defaultRedeliveryMarginMs = 500;
 const pullExpiresMs = 30_000;
 /** The interval of the server's idle heartbeats. */
 export const heartbeatMs = 3_000;
@@ -94,15 +93,14 @@ export class PullRequests {
   constructor(
     private readonly request: Pick<
       DriverSubscriptionRequest,
-      'subject' | 'maxInFlight' | 'ackWaitMs' | 'queueGroup' | 'singleActive' | 'demand'
+      'subject' | 'maxInFlight' | 'ackWaitMs' | 'queueGroup' | 'singleActive' | 'demand' | 'redeliveryMarginMs'
     >,
     private readonly inboxName: string,
     private readonly host: RequestHost,
     private readonly listener: PullListener,
   ) {
-    // A test's virtual clock is never late, and a test expects the redelivery after exactly one ack wait.
-    const needsMargin = isOneAtATimeMember(request) && host.clock === systemClock;
-    const creditTimeoutMs = request.ackWaitMs + (needsMargin ? redeliveryMarginMs : 0);
+    const { ackWaitMs, redeliveryMarginMs = defaultRedeliveryMarginMs } = request;
+    const creditTimeoutMs = ackWaitMs + (isOneAtATimeMember(request) ? redeliveryMarginMs : 0);
     this.credit = new DeliveryCredit(request, creditTimeoutMs, host.clock, () => this.pull());
   }
 

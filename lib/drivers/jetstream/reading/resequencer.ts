@@ -1,11 +1,11 @@
 import type { DriverMessage, DriverSubscriptionRequest } from '../../../core/driver/driver.js';
-import { queueMicrotask, realTimeOf } from '../../../core/util/clock.js';
+import { queueMicrotask } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
 import type { ConsumerInfo } from '../connection/jetstream-api.js';
 import type { PullRequests } from './pull-requests.js';
 
 /** How long the held events wait for the next batch. Deferred events are pending too, but do not arrive. */
-const maxHoldMs = 500;
+const defaultMaxHoldMs = 500;
 
 /**
  * Sorts the events that were unacked when a subscription started. After a client has left, the server may redeliver
@@ -24,7 +24,7 @@ export class Resequencer {
   constructor(
     private readonly request: Pick<
       DriverSubscriptionRequest,
-      'maxInFlight' | 'ackWaitMs' | 'acceptsSurplus' | 'onSurplus'
+      'maxInFlight' | 'ackWaitMs' | 'acceptsSurplus' | 'onSurplus' | 'maxHoldMs'
     >,
     private readonly requests: Pick<PullRequests, 'isRequesting' | 'pullExtra'>,
     private readonly clock: Clock,
@@ -68,11 +68,10 @@ export class Resequencer {
   }
 
   private flushLater(): void {
-    const { clock, request } = this;
+    const { ackWaitMs, maxHoldMs = defaultMaxHoldMs } = this.request;
     this.cancelTimer?.();
-    // The harness's `settle()` does not wait for timers, and its broker sends a batch in one write.
-    if (realTimeOf(clock) !== clock) queueMicrotask(() => this.flush());
-    else this.cancelTimer = clock.after(Math.min(maxHoldMs, request.ackWaitMs / 10), () => this.flush());
+    if (maxHoldMs === 0) queueMicrotask(() => this.flush());
+    else this.cancelTimer = this.clock.after(Math.min(maxHoldMs, ackWaitMs / 10), () => this.flush());
   }
 
   private flush(): void {

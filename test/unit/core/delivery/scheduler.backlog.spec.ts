@@ -111,12 +111,6 @@ describe('a handler that has fetched nine events in advance', () => {
     pipeline.pause();
     expect(pipeline.mayDelayAck()).toBe(false);
   });
-
-  it("delays no ack on the test harness's clock", async () => {
-    const { pipeline, clock } = await prefetch({ inbox: { id: 'header' } });
-    Object.assign(clock, { realTime: new FakeClock() });
-    expect(pipeline.mayDelayAck()).toBe(false);
-  });
 });
 
 it('a handler asks for no event in advance after a long run', async () => {

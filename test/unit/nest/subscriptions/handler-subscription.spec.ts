@@ -1,8 +1,9 @@
 import { describe, expect, it, vi } from 'vitest';
 
 import { SubscribeFailedError } from '../../../../lib/core/errors/connection.js';
-import { systemClock } from '../../../../lib/core/util/clock.js';
-import { FakeClock, settled } from '../../../support/fake-clock.js';
+import { defaultTuning } from '../../../../lib/nest/subscriptions/server-tuning.js';
+import { harnessTuning } from '../../../../lib/testing/harness-tuning.js';
+import { settled } from '../../../support/fake-clock.js';
 import { createSubscription } from '../../../support/subscription-harness.js';
 
 const sparing = { sparesOutages: true, maxDeliveries: 5, deadLetter: { subject: 'dead' } };
@@ -212,18 +213,25 @@ it.each([
 });
 
 it.each([
-  ['starts if the server replies to a ping', true, undefined, 0],
-  ['waits if the server does not reply to a ping', false, undefined, 1],
-  ['needs no ping on the clock of a test harness', false, systemClock, 0],
-])('with onDelivery, a queued event %s', async (_, hasReplied, realTime, waiting) => {
-  const clock = Object.assign(new FakeClock(), { realTime });
+  ['starts if the server replies to a ping', true, defaultTuning, 0],
+  ['waits if the server does not reply to a ping', false, defaultTuning, 1],
+  ['needs no ping in the test harness', false, harnessTuning, 0],
+])('with onDelivery, a queued event %s', async (_, hasReplied, tuning, waiting) => {
   const options = { ackMode: 'onDelivery', concurrency: 1 } as const;
-  const { subscription, open, deliver, runs } = await createSubscription(options, { clock });
+  const { subscription, open, deliver, runs, clock } = await createSubscription(options, { tuning });
   Object.assign(open, { ping: async () => hasReplied });
   for (const sequence of [1, 2]) await deliver({ sequence });
   await clock.advance(100);
   await runs[0].succeed();
   expect(subscription.load()).toMatchObject({ waiting });
+});
+
+it.each([
+  ['may delay acks by default', defaultTuning, true],
+  ['delays no ack in the test harness', harnessTuning, false],
+])('the driver %s', async (_, tuning, mayDelay) => {
+  const { open } = await createSubscription({ concurrency: 1 }, { tuning });
+  expect('mayDelayAck' in open.request).toBe(mayDelay);
 });
 
 it.each([

@@ -5,9 +5,15 @@ import { FakeClock, settled } from '../../../../support/fake-clock.js';
 import { makeMessage } from '../../../../support/pipeline-harness.js';
 
 /** The first `pending` events are pending, and one event has been requested. */
-function createResequencer({ pending = 3, maxInFlight = 64, acceptsSurplus = true, clock = new FakeClock() } = {}) {
+function createResequencer({
+  pending = 3,
+  maxInFlight = 64,
+  acceptsSurplus = true,
+  maxHoldMs = undefined as number | undefined,
+} = {}) {
+  const clock = new FakeClock();
   const delivered: number[] = [];
-  const request = { maxInFlight, ackWaitMs: 30_000, acceptsSurplus };
+  const request = { maxInFlight, ackWaitMs: 30_000, acceptsSurplus, maxHoldMs };
   const batches: number[] = [];
   let outstanding = 1;
   const requests = {
@@ -85,9 +91,8 @@ it('stops waiting for a pending event after half a second', async () => {
   expect(delivered).toEqual([2, 3]);
 });
 
-it('waits for no timer on the clock of the test harness', async () => {
-  const clock = Object.assign(new FakeClock(), { realTime: new FakeClock() });
-  const { delivered, send } = createResequencer({ clock });
+it('waits for no timer if maxHoldMs is 0', async () => {
+  const { delivered, send } = createResequencer({ maxHoldMs: 0 });
   send(3, 2);
   await settled();
   expect(delivered).toEqual([2, 3]);
