@@ -5,7 +5,7 @@ import { StanBatch, StoreSchemaError, durableQueue } from 'nestjs-stan';
 import type { StanContext, StanEventStore, StanServerOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { timeout } from 'rxjs';
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { Handle } from '../support/contract.js';
 import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -415,26 +415,28 @@ contract('StanBatch', (t) => {
     expect(written).toEqual([1, 2]);
   });
 
-  it('rejects misuse with an error that names the option', async () => {
-    const store = new MemoryEventStore();
+  describe('names the option in its error', () => {
     const plain = () => addTo(new StanBatch<number>(() => undefined));
     const withInbox = () => addTo(new StanBatch<number>(() => undefined, { inbox: { id: 'delivery' } }));
-    const [first, second] = [withInbox(), withInbox()];
-    const twice: Handle = async (item, context) => [await first(item, context), await second(item, context)];
+    const twice = (): Handle => {
+      const [first, second] = [withInbox(), withInbox()];
+      return async (item, context) => [await first(item, context), await second(item, context)];
+    };
     const version = { stream: 's', key: () => 'k', version: () => 0 };
     const unnamed = { queueGroup: false, durableName: false } as const;
-    const cases = [
-      ['inbox', plain(), { inbox: byValue }, { store }],
-      ['version', withInbox(), { version }, { store }],
-      ['store', withInbox(), {}, {}],
-      ['inbox.id', twice, {}, { store }],
-      ['inbox', withInbox(), unnamed, { store, clientId: () => fresh('generated') }],
-    ] as const;
-    for (const [option, handle, options, server] of cases) {
-      const service = await start(await publish([1]), handle, options, server);
+
+    it.each([
+      ['the handler has an inbox', 'inbox', plain, { inbox: byValue }, {}],
+      ['the handler has a version', 'version', withInbox, { version }, {}],
+      ['the server has no store', 'store', withInbox, {}, { store: undefined }],
+      ['two batches record the same delivery', 'inbox.id', twice, {}, {}],
+      ['the handler has no stable name', 'inbox', withInbox, unnamed, { clientId: () => fresh('generated') }],
+    ] as const)('if %s', async (_, option, createHandle, options, server) => {
+      const store = new MemoryEventStore();
+      const service = await start(await publish([1]), createHandle(), options, { store, ...server });
       await eventually(() => service.errors.length > 0);
       expect(service.errors[0]).toMatchObject({ code: 'STAN_INVALID_OPTION', option });
-    }
+    });
   });
 
   it('rejects a second handler that would record under the same default consumer', async () => {

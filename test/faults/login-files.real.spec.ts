@@ -34,29 +34,36 @@ function tryLogin(kind: string, server: { url: string; clusterId?: string }, con
 let logins = 0;
 
 describe.each(['stan', 'jetstream'] as const)('on %s', (kind) => {
-  it('TLS files with a byte order mark are read, and the error names one that is UTF-16, DER or empty', async () => {
-    const { cert, key } = makeCertificate();
-    const args = ['--tlsverify', '--tlscert', cert, '--tlskey', key, '--tlscacert', cert];
-    if (kind === 'stan')
-      args.push('-secure', '-tls_client_cacert', cert, '-tls_client_cert', cert, '-tls_client_key', key);
-    const server = await startRealServer({ kind, args });
-    const pem = { caFile: cert, certFile: cert, keyFile: key };
-    const tryWith = (option: string, contents: Buffer | string) => {
+  describe.each(['caFile', 'certFile', 'keyFile'] as const)('tls.%s', (option) => {
+    /** Logs in with a converted copy of the option's PEM file. */
+    async function tryWith(convert: (pem: string) => Buffer | string) {
+      const { cert, key } = makeCertificate();
+      const args = ['--tlsverify', '--tlscert', cert, '--tlskey', key, '--tlscacert', cert];
+      if (kind === 'stan')
+        args.push('-secure', '-tls_client_cacert', cert, '-tls_client_cert', cert, '-tls_client_key', key);
+      const server = await startRealServer({ kind, args });
+      const files = { caFile: cert, certFile: cert, keyFile: key };
       const path = `${cert}.${option}`;
-      writeFileSync(path, contents);
-      return tryLogin(kind, server, { tls: { ...pem, [option]: path } });
-    };
-    for (const [option, path] of Object.entries(pem)) {
-      const text = readFileSync(path, 'utf8');
-      const der =
-        path === key ? createPrivateKey(text).export({ type: 'pkcs8', format: 'der' }) : new X509Certificate(text).raw;
-      expect(await tryWith(option, fromWindows(text, 'utf8'))).toBe('connected');
-      expect(await tryWith(option, fromWindows(text, 'utf16le'))).toMatch(
-        new RegExp(`cert.pem.${option}.*save it as UTF-8`),
-      );
-      expect(await tryWith(option, der)).toMatch(new RegExp(`cert.pem.${option}.*DER`));
-      expect(await tryWith(option, '')).toMatch(new RegExp(`cert.pem.${option}.*empty`));
+      writeFileSync(path, convert(readFileSync(files[option], 'utf8')));
+      return tryLogin(kind, server, { tls: { ...files, [option]: path } });
     }
+
+    const toDer = (pem: string) =>
+      option === 'keyFile'
+        ? createPrivateKey(pem).export({ type: 'pkcs8', format: 'der' })
+        : new X509Certificate(pem).raw;
+
+    it('is read if it has a byte order mark', async () => {
+      expect(await tryWith((pem) => fromWindows(pem, 'utf8'))).toBe('connected');
+    });
+
+    it.each([
+      ['UTF-16', (pem: string) => fromWindows(pem, 'utf16le'), 'save it as UTF-8'],
+      ['DER', toDer, 'DER'],
+      ['empty', () => '', 'empty'],
+    ])('is named in the error if it is %s', async (_, convert, text) => {
+      expect(await tryWith(convert)).toMatch(new RegExp(`cert.pem.${option}.*${text}`));
+    });
   });
 
   it('a failed login mentions the quotes around a password, but not the password', async () => {
@@ -68,14 +75,18 @@ describe.each(['stan', 'jetstream'] as const)('on %s', (kind) => {
   });
 });
 
-it('a credentials file with a byte order mark is read, and the error names one that is UTF-16 or empty', async () => {
+it.each([
+  ['is read if it has a byte order mark', (text: string) => fromWindows(text, 'utf8'), /^connected$/],
+  [
+    'is named in the error if it is UTF-16',
+    (text: string) => fromWindows(text, 'utf16le'),
+    /cert.pem.creds.*save it as UTF-8/,
+  ],
+  ['is named in the error if it is empty', () => '', /cert.pem.creds.*empty/],
+])('a credentials file %s', async (_, convert, expected) => {
   const { config, creds } = makeOperatorMode();
   const server = await startNatsWithConfig(config);
   const userCreds = `${makeCertificate().cert}.creds`;
-  writeFileSync(userCreds, fromWindows(creds, 'utf8'));
-  expect(await tryLogin('jetstream', server, { userCreds })).toBe('connected');
-  writeFileSync(userCreds, fromWindows(creds, 'utf16le'));
-  expect(await tryLogin('jetstream', server, { userCreds })).toMatch(/cert.pem.creds.*save it as UTF-8/);
-  writeFileSync(userCreds, '');
-  expect(await tryLogin('jetstream', server, { userCreds })).toMatch(/cert.pem.creds.*empty/);
+  writeFileSync(userCreds, convert(creds));
+  expect(await tryLogin('jetstream', server, { userCreds })).toMatch(expected);
 });

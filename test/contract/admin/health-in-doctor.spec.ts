@@ -3,12 +3,12 @@ import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { RetryLaterException } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
 import { MemoryEventStore } from 'nestjs-stan/testing';
-import { expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { Instances } from '../../../lib/admin/shared/instances.js';
 import { Session } from '../../../lib/admin/shared/session.js';
 import { resolveConnectionOptions } from '../../../lib/core/options/resolve-server.js';
 import { stanOptionNames } from '../../../lib/drivers/stan/stan-option-names.js';
-import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { cleanUpAfterTest, showWhenTestFails } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
 import { runCommand } from '../../support/run-command.js';
@@ -36,75 +36,115 @@ contract(
       return JSON.parse((await runCommand(t.broker, 'doctor', '--json')).out);
     }
 
-    it('reports every kind of health problem as exactly one finding', async () => {
+    describe('reports exactly one finding', () => {
+      type Service = Awaited<ReturnType<typeof start>>;
       const mayEnd = latch();
-      onTestFinished(() => mayEnd.open());
       const succeed = () => undefined;
       const fail = () => Promise.reject(new Error('the partner is down'));
       const defer = () => Promise.reject(new RetryLaterException(3_600_000));
       const version = { stream: 'order', key: () => 'a', version: (id: number) => id + 5, waitMs: 0, gapWarnMs: 1 };
-      const brokenStore = new MemoryEventStore();
-      const openOutbox = brokenStore.openOutbox.bind(brokenStore);
-      brokenStore.openOutbox = (...args) => Object.assign(openOutbox(...args), { round: fail, stats: fail });
-      const unknown = await start('unknown', {}, succeed);
-      unknown.server.serverLifecycle.registration.setNotStarted(() => ({
-        kind: 'setup',
-        cause: 'a problem that no rule knows',
-        remedy: 'do this about it',
-      }));
-      const paused = await start('paused', {}, succeed);
-      await paused.server.pause({ subject: paused.subject });
-      const outbox = await start('outbox', {}, succeed, { store: brokenStore, outbox: true });
-      const options = { store: brokenStore, outbox: true };
-      const publishOnly = await start('publish-only', {}, succeed, { ...options, publishOnly: true });
-      const names = { service: fresh('api'), subject: fresh('api') };
-      const withoutHandlers = {
-        ...names,
-        ...(await startServiceApp(t.broker, { options: { ...options, service: names.service } })),
+      const withBrokenOutbox = () => {
+        const store = new MemoryEventStore();
+        const openOutbox = store.openOutbox.bind(store);
+        store.openOutbox = (...args) => Object.assign(openOutbox(...args), { round: fail, stats: fail });
+        return { store, outbox: true };
       };
-      const cases = [
-        [await start('hanging', {}, () => mayEnd.promise), 'error stalled', /has been running in/],
+      const stalled = { severity: 'error', rule: 'stalled' };
+      const unhealthy = { severity: 'warning', rule: 'unhealthy' };
+      const brokenOutbox = { ...unhealthy, finding: expect.stringMatching(/outbox cannot use its database/) };
+      const cases: [condition: string, startService: () => Promise<Service>, expected: object][] = [
         [
-          await start('failing', { deadLetter: false, retry: false }, fail),
-          'error stalled',
-          /keeps failing.*partner is down/,
-        ],
-        [await start('unacked', { ackMode: 'manual' }, succeed), 'error stalled', /without an ack/],
-        [await start('deferred', { maxInFlight: 1 }, defer), 'error stalled', /deferred/],
-        [
-          await start('limited', { rateLimit: 'api' }, succeed, { rateLimiters: { api: { consume: fail } } }),
-          'warning unhealthy',
-          /rate limiter "api" fails/,
+          'a handler hangs',
+          () => start('hanging', {}, () => mayEnd.promise),
+          {
+            ...stalled,
+            finding: expect.stringMatching(/has been running in/),
+            remedy: expect.stringContaining('dead-letters add'),
+          },
         ],
         [
-          await start('gap', { version }, succeed, { store: new MemoryEventStore({ sweepMs: 100 }) }),
-          'warning unhealthy',
-          /version 0 of order "a" is missing/,
+          'a handler keeps failing',
+          () => start('failing', { deadLetter: false, retry: false }, fail),
+          { ...stalled, finding: expect.stringMatching(/keeps failing.*partner is down/) },
         ],
-        [outbox, 'warning unhealthy', /outbox cannot use its database/],
-        [publishOnly, 'warning unhealthy', /outbox cannot use its database/],
-        [withoutHandlers, 'warning unhealthy', /outbox cannot use its database/],
-        [unknown, 'warning unhealthy', /^a problem that no rule knows$/],
-        [paused, 'info paused', /is paused/],
-      ] as const;
-      for (const [{ client, subject }] of cases) await emitAll(client, subject, upTo(3));
+        [
+          'a handler does not ack',
+          () => start('unacked', { ackMode: 'manual' }, succeed),
+          { ...stalled, finding: expect.stringMatching(/without an ack/) },
+        ],
+        [
+          'a deferred event fills the window',
+          () => start('deferred', { maxInFlight: 1 }, defer),
+          { ...stalled, finding: expect.stringMatching(/deferred/) },
+        ],
+        [
+          'a rate limiter fails',
+          () => start('limited', { rateLimit: 'api' }, succeed, { rateLimiters: { api: { consume: fail } } }),
+          { ...unhealthy, finding: expect.stringMatching(/rate limiter "api" fails/) },
+        ],
+        [
+          'a version is missing',
+          () => start('gap', { version }, succeed, { store: new MemoryEventStore({ sweepMs: 100 }) }),
+          { ...unhealthy, finding: expect.stringMatching(/version 0 of order "a" is missing/) },
+        ],
+        ['the outbox fails', () => start('outbox', {}, succeed, withBrokenOutbox()), brokenOutbox],
+        [
+          'the outbox fails with publishOnly',
+          () => start('publish-only', {}, succeed, { ...withBrokenOutbox(), publishOnly: true }),
+          brokenOutbox,
+        ],
+        [
+          'the outbox fails in a service without handlers',
+          async () => {
+            const service = fresh('api');
+            const app = await startServiceApp(t.broker, { options: { ...withBrokenOutbox(), service } });
+            return { service, subject: fresh('api'), ...app };
+          },
+          brokenOutbox,
+        ],
+        [
+          'no rule knows the problem',
+          async () => {
+            const app = await start('unknown', {}, succeed);
+            app.server.serverLifecycle.registration.setNotStarted(() => ({
+              kind: 'setup',
+              cause: 'a problem that no rule knows',
+              remedy: 'do this about it',
+            }));
+            return app;
+          },
+          { ...unhealthy, finding: 'a problem that no rule knows' },
+        ],
+        [
+          'a subject is paused',
+          async () => {
+            const app = await start('paused', {}, succeed);
+            await app.server.pause({ subject: app.subject });
+            return app;
+          },
+          { severity: 'info', rule: 'paused', finding: expect.stringMatching(/is paused/) },
+        ],
+      ];
 
-      for (const [{ service, health }] of cases)
-        await eventually(
-          async () => expect([service, (await health.check()).stan.status]).toEqual([service, 'degraded']),
-          patiently,
-        );
-      await eventually(async () => {
-        const findings = await readFindings();
-        for (const [{ service }, kind, text] of cases) {
-          const own = findings.filter((finding) => finding.service === service);
-          expect([service, ...own.map(({ severity, rule, finding }) => [`${severity} ${rule}`, finding])]).toEqual([
-            service,
-            [kind, expect.stringMatching(text)],
-          ]);
-        }
-        expect(findings.find(({ service }) => service === cases[0][0].service)?.remedy).toContain('dead-letters add');
-      }, patiently);
+      // A stall takes many seconds to show, so the services run side by side.
+      const services = new Map<string, Service>();
+      beforeAll(async () => {
+        for (const [condition, startService] of cases) services.set(condition, await startService());
+        for (const { client, subject } of services.values()) await emitAll(client, subject, upTo(3));
+      }, 120_000);
+      afterAll(async () => {
+        mayEnd.open();
+        await Promise.all([...services.values()].map((service) => service.close()));
+      });
+
+      it.each(cases)('if %s', async (condition, _, expected) => {
+        const { service, health, log } = services.get(condition)!;
+        showWhenTestFails(() => JSON.stringify(log, undefined, 2));
+        await eventually(async () => expect((await health.check()).stan.status).toBe('degraded'), patiently);
+        await eventually(async () => {
+          expect((await readFindings()).filter((finding) => finding.service === service)).toMatchObject([expected]);
+        }, patiently);
+      });
     });
 
     it('learns of the start and the shutdown of an instance without asking, so that a deploy is no crash', async () => {

@@ -181,32 +181,34 @@ describe.each([
     expect(await post(large, { 'transfer-encoding': 'chunked' })).toBe(413);
   });
 
-  it('names a bad parameter in a 400', async () => {
+  it.for<[name: string, path: string, body?: object]>([
+    ['service', 'dead-letters'],
+    ['service', 'dead-letters?service=a&service=b'],
+    ['limit', 'dead-letters?service=a&limit=201'],
+    ['state', 'dead-letters?service=a&state=closed'],
+    ['sequence', 'dead-letters/entry?service=a&sequence=1e3'],
+    ['servce', 'outbox?servce=a'],
+    ['subject', 'events?subject=a%20b&id=1'],
+    ['since', 'events?subject=a&id=1&since=yesterday'],
+    ['where', 'events?subject=a'],
+    ['upTo', 'dead-letters/replay', { service: 'a', group: 'g' }],
+    ['all', 'dead-letters/drop', { service: 'a', all: true }],
+    ['sequences', 'dead-letters/drop', { service: 'a', sequences: [0] }],
+    ['target', 'dead-letters/replay', { ...drop, target: 'everyone' }],
+    ['by', 'pause', { service: 'a', subject: 'b', by: 'someone else' }],
+    ['forMs', 'pause', { service: 'a', subject: 'b', forMs: -1 }],
+    ['id', 'outbox/discard', { service: 'a', subject: 'b' }],
+    ['upTo', 'parked/skip', { service: 'a', stream: 'b', key: 'c' }],
+  ])('names the bad parameter %s of %s in a 400', async ([name, path, body]) => {
     const dashboard = await start({ allowsWrites: true });
-    const cases: [name: string, path: string, body?: object][] = [
-      ['service', 'dead-letters'],
-      ['service', 'dead-letters?service=a&service=b'],
-      ['limit', 'dead-letters?service=a&limit=201'],
-      ['state', 'dead-letters?service=a&state=closed'],
-      ['sequence', 'dead-letters/entry?service=a&sequence=1e3'],
-      ['servce', 'outbox?servce=a'],
-      ['subject', 'events?subject=a%20b&id=1'],
-      ['since', 'events?subject=a&id=1&since=yesterday'],
-      ['where', 'events?subject=a'],
-      ['upTo', 'dead-letters/replay', { service: 'a', group: 'g' }],
-      ['all', 'dead-letters/drop', { service: 'a', all: true }],
-      ['sequences', 'dead-letters/drop', { service: 'a', sequences: [0] }],
-      ['target', 'dead-letters/replay', { ...drop, target: 'everyone' }],
-      ['by', 'pause', { service: 'a', subject: 'b', by: 'someone else' }],
-      ['forMs', 'pause', { service: 'a', subject: 'b', forMs: -1 }],
-      ['id', 'outbox/discard', { service: 'a', subject: 'b' }],
-      ['upTo', 'parked/skip', { service: 'a', stream: 'b', key: 'c' }],
-    ];
-    for (const [name, path, body] of cases)
-      expect(await call(dashboard, `api/${path}`, body && { body })).toMatchObject({
-        status: 400,
-        body: { code: 'STAN_INVALID_PARAMETER', message: expect.stringContaining(`"${name}"`) },
-      });
+    expect(await call(dashboard, `api/${path}`, body && { body })).toMatchObject({
+      status: 400,
+      body: { code: 'STAN_INVALID_PARAMETER', message: expect.stringContaining(`"${name}"`) },
+    });
+  });
+
+  it('lists the allowed values of a bad parameter', async () => {
+    const dashboard = await start({ allowsWrites: true });
     const skip = { service: 'a', stream: 'b', key: 'c', upTo: 1, ifParked: 'keep' };
     expect((await call(dashboard, 'api/parked/skip', { body: skip })).body.message).toContain('one of delete, reject');
   });
