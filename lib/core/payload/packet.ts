@@ -11,7 +11,7 @@ export function hasPatternAndData(value: unknown): value is Packet {
   return typeof value === 'object' && value !== null && 'pattern' in value && 'data' in value;
 }
 
-/** Tells a packet from a message that happens to have its fields: a packet names the subject, or has nothing else. */
+/** Distinguishes a packet from a message that happens to have its fields: a packet names the subject, or has nothing else. */
 export function isPacket(subject: string, value: Packet): boolean {
   return value.pattern === subject || Object.keys(value).every((field) => packetFields.has(field));
 }

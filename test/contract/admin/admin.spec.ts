@@ -355,6 +355,20 @@ contractByGroup(
       expect(out).not.toMatch(new RegExp(`:control|${slow.service}:dead`));
     });
 
+    it('finds an event in the outbox while the broker is down, and lists the broker once', async () => {
+      const subject = fresh('placed');
+      const entry = { service: 'orders', subject, id: 'first', ref: '1', headerText: '', addedAtMs: Date.now() };
+      const openAdmin = () => ({ outbox: { exists: async () => true, list: async () => [entry] } });
+      const proxy = await startTcpProxy(() => t.broker.port);
+      proxy.refuse();
+      const monitoring = t.broker.driver === undefined ? `127.0.0.1:${new URL(proxy.url).port}` : undefined;
+      const admin = createAdmin({ servers: proxy.url, monitoring, timeoutMs: 500, stores: [{ openAdmin }] as never });
+      expect(await admin.events({ subject, id: 'first' })).toMatchObject({
+        outbox: [{ id: 'first' }],
+        unavailable: [{ source: 'broker' }],
+      });
+    });
+
     it('lists a broker that is down as unavailable, and connects again when it is back', async () => {
       const proxy = await startTcpProxy(() => t.broker.port);
       const { queue } = await createQueue(['no seat']);
