@@ -15,13 +15,17 @@ import { hasPatternAndData, isPacket } from './packet.js';
 export class Encoder {
   /** By subject, the contracts by which handlers of the same app would upcast an event that states no version. */
   private readonly versioned = new Map<string, ContractRules>();
+  private readonly contract: Contract | undefined;
+  private readonly serializer: StanSerializer | undefined;
   private readonly warnOnce: WarnOnce | undefined;
 
   /** @param warn - called once per subject for binary data, and for an ambiguous result of the serializer */
   constructor(
-    private readonly options: Partial<Pick<ResolvedClientOptions, 'contract' | 'serializer'>>,
+    { contract, serializer }: Partial<Pick<ResolvedClientOptions, 'contract' | 'serializer'>>,
     warn?: (text: string) => void,
   ) {
+    this.contract = contract;
+    this.serializer = serializer;
     this.warnOnce = warn === undefined ? undefined : oncePerTopic(warn);
   }
 
@@ -31,7 +35,7 @@ export class Encoder {
    * @throws SerializationFailedError, InvalidPayloadError, SubjectNotInContractError; may reject with them instead
    */
   encode(subject: string, data: unknown, metadata?: unknown): EncodedData | Promise<EncodedData> {
-    const { contract, serializer } = this.options;
+    const { contract, serializer } = this;
     if (contract === undefined) {
       // Text or bytes for a serializer may state their version.
       if (this.versioned.size > 0 && !(serializer !== undefined && isTextOrBytes(data)))
@@ -44,7 +48,23 @@ export class Encoder {
       const json = contract.toJson(subject, data);
       return json instanceof Promise ? json.then((valid: unknown) => encodeJson(valid)) : encodeJson(json);
     }
+    return this.checkAndSerialize(contract, serializer, subject, data, metadata);
+  }
 
+  /** Without a contract of its own, it then rejects events that these contracts would upcast for lack of a version. */
+  addHandledContracts(contracts: readonly ContractRules[]): void {
+    for (const contract of contracts)
+      for (const subject of contract.subjects)
+        if (contract.getVersions(subject).length > 1) this.versioned.set(subject, contract);
+  }
+
+  private checkAndSerialize(
+    contract: Contract,
+    serializer: StanSerializer,
+    subject: string,
+    data: unknown,
+    metadata: unknown,
+  ): EncodedData | Promise<EncodedData> {
     let serializedEarly: Promise<EncodedData> | undefined;
     const checked = contract.toWire(subject, data, (pending) => {
       // The caller may change its data while the schema is still validating it.
@@ -53,13 +73,6 @@ export class Encoder {
     });
     if (!(checked instanceof Promise)) return this.serialize(serializer, subject, checked, metadata);
     return checked.then((valid: unknown) => serializedEarly ?? this.serialize(serializer, subject, valid, metadata));
-  }
-
-  /** Without a contract of its own, it then rejects events that these contracts would upcast for lack of a version. */
-  addHandledContracts(contracts: readonly ContractRules[]): void {
-    for (const contract of contracts)
-      for (const subject of contract.subjects)
-        if (contract.getVersions(subject).length > 1) this.versioned.set(subject, contract);
   }
 
   private serialize(
@@ -75,13 +88,17 @@ export class Encoder {
     } catch (error) {
       throw serializerFailed(error);
     }
-    if (!isPromise(output)) return this.toBytes(subject, data, output);
-    return Promise.resolve(output).then(
-      (settled) => this.toBytes(subject, data, settled),
-      (error: unknown) => {
-        throw serializerFailed(error);
-      },
-    );
+    return isPromise(output) ? this.awaitOutput(subject, data, output) : this.toBytes(subject, data, output);
+  }
+
+  private async awaitOutput(subject: string, data: unknown, output: PromiseLike<unknown>): Promise<EncodedData> {
+    let settled: unknown;
+    try {
+      settled = await output;
+    } catch (error) {
+      throw serializerFailed(error);
+    }
+    return this.toBytes(subject, data, settled);
   }
 
   /** Bytes and strings are the payload itself; a packet, as Nest's serializers return it, holds the data to encode. */
@@ -101,6 +118,8 @@ export class Encoder {
     return output;
   }
 }
+
+type Contract = NonNullable<ResolvedClientOptions['contract']>;
 
 /**
  * Encodes data as plain JSON, so that a client in any language can read it.
