@@ -67,14 +67,17 @@ describe('tables from an earlier release of the sample', () => {
 });
 
 describe('event store tables from an earlier release', () => {
-  it('are used as they are, with their versions and parked events', async () => {
-    const { sql } = await databaseWith('event-store/1.sql');
+  it('keep their inbox as they are, and their versions and parked events after the migration', async () => {
+    const database = await databaseWith('event-store/1.sql');
+    const { sql } = database;
     const store = new PostgresEventStore(sql, { migrate: 'check' });
     await store.prepare();
     const ticket = { consumer: 'orders', stream: 'ticket', key: '7' };
     const rules = { first: 0, mode: 'every', unknownKey: 'first' } as const;
     const isNew = await store.transaction((tx) => store.recordInbox(tx, 'orders/ticket:created', '01J', 1));
     expect(isNew).toBe(false);
+    expect(store.getVersionSetupError()?.message).toContain('migrationSql()');
+    await database.query(PostgresEventStore.migrationSql());
     const advance = (version: number) => store.transaction((tx) => store.advance(tx, { ...ticket, ...rules, version }));
     expect([await advance(1), await advance(2)]).toEqual(['stale', 'nextAndParked']);
     const parked = await store.transaction((tx) => store.takeParked(tx, { ...ticket, version: 3 }));

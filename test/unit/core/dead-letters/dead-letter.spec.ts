@@ -49,11 +49,11 @@ describe('the error in a dead letter', () => {
     ['null', null, 'null'],
     ['a symbol', Symbol('no'), 'Symbol(no)'],
     ['a bigint', 7n, '7n'],
-    ['a circular object', circular, '{ self }'],
+    ['a circular object', circular, '{"self":"{ self }"}'],
     [
       'an object that cannot be converted to a string',
       Object.assign(Object.create(null) as object, { n: 7n }),
-      '{ n }',
+      '{"n":"7"}',
     ],
   ])('has a message when the handler throws %s', (_, thrown, message) => {
     expect(describeError(thrown)).toEqual({ name: typeof thrown, message });

@@ -6,7 +6,7 @@ import { Payload } from '@nestjs/microservices';
 import { plainToClass, Transform, Type } from 'class-transformer';
 import { IsInt, ValidateNested } from 'class-validator';
 import { defineEvents, defineRequests, StanEventPattern } from 'nestjs-stan';
-import { of } from 'rxjs';
+import { EMPTY } from 'rxjs';
 import { describe, expect, it } from 'vitest';
 
 import { startFakeApp } from '../../../support/fake-app.js';
@@ -39,7 +39,7 @@ describe('a ValidationPipe does not convert again', () => {
     const calls: (() => unknown)[] = [];
     const { receive } = await startPipedHandler(Cents, {
       pipes: transforming(),
-      interceptor: { intercept: (_, next) => (calls.push(() => next.handle().subscribe()), of(undefined)) },
+      interceptor: { intercept: (_, next) => (calls.push(() => next.handle().subscribe()), EMPTY) },
     });
     const received = receive({ amount: 19.99 });
     await expect.poll(() => calls).toHaveLength(1);
