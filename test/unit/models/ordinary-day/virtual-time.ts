@@ -1,3 +1,4 @@
+import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 
 // The library loads these on demand. That takes real time, during which the virtual clock would run ahead.
@@ -50,6 +51,8 @@ export class VirtualTime {
     const before = Object.fromEntries(Object.keys(values).map((name) => [name, Reflect.get(target, name)]));
     this.undo.push(() => Object.assign(target, before));
     Object.assign(target, values);
+    // The NATS client is an ES module, whose named imports would keep the originals.
+    syncBuiltinESMExports();
   }
 
   fireNext(): void {
@@ -74,6 +77,7 @@ export class VirtualTime {
 
   close(): void {
     for (const undo of this.undo) undo();
+    syncBuiltinESMExports();
   }
 
   private start(callback: Callback, ms: number, repeats: boolean): Timer {
