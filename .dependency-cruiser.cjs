@@ -59,6 +59,17 @@ const jetStreamLayers = [
   ['connection/'],
   ['escape-name.ts', 'jetstream-options.ts', 'nats-headers.ts'],
 ];
+/** The same for lib/stores/postgres. */
+const postgresLayers = [
+  ['index.ts'],
+  ['postgres-event-store.ts'],
+  ['store-admin.ts', 'check-adapter.ts', 'adapters/'],
+  ['outbox/'],
+  ['records/'],
+  ['transactions/'],
+  ['outbox-tables.ts', 'rows.ts', 'postgres-event-store.options.ts', 'pg-version.ts'],
+  ['array-parameters.ts', 'database-error.ts', 'migrations.ts', 'statement-names.ts'],
+];
 const inLayers = (parent, layers) => {
   const toPath = (name) => `^lib/${parent}/${name.replaceAll('.', '\\.')}`;
   return layers.flatMap((layer, index) =>
@@ -124,6 +135,7 @@ module.exports = {
     only('stan-module', { path: stanModule }, [folder('(nest|stan-monitoring|jetstream|drivers|core)')]),
     ...inLayers('nest', nestLayers),
     ...inLayers('drivers/jetstream', jetStreamLayers),
+    ...inLayers('stores/postgres', postgresLayers),
     only('telemetry', { path: folder('telemetry') }, [
       folder('telemetry'),
       folder('core'),

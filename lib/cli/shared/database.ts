@@ -11,7 +11,7 @@ import type { MongoDatabase } from '../../stores/mongodb/driver.js';
 import { isPrefix } from '../../stores/mongodb/mongo-event-store.options.js';
 import { createMongoAdmin } from '../../stores/mongodb/store-admin.js';
 import { fromPg } from '../../stores/postgres/adapters/pg.js';
-import type { ReadRows } from '../../stores/postgres/event-records.js';
+import type { ReadRows } from '../../stores/postgres/records/event-records.js';
 import { isSchemaName } from '../../stores/postgres/postgres-event-store.options.js';
 import { createPostgresAdmin } from '../../stores/postgres/store-admin.js';
 import { CommandError, UsageError } from './cli-io.js';

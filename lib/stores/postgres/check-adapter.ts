@@ -1,8 +1,8 @@
 import { UnsafeAdapterError } from '../../core/errors/stores-and-tools.js';
 import { withStoreTimeout } from '../../core/store/store-timeout.js';
-import type { StanSql } from './adapters/adapter.js';
+import type { StanSql } from './transactions/adapter.js';
 import { getCells } from './rows.js';
-import { withoutQueueing } from './spare-connection.js';
+import { withoutQueueing } from './transactions/spare-connection.js';
 
 export interface AdapterFindings {
   /** Events would be lost. */

@@ -1,12 +1,12 @@
 import type { StanEventStore } from '../../core/store/event-store.js';
 import type { ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store/store-admin.js';
-import { readEventRecords } from './event-records.js';
-import type { ReadRows } from './event-records.js';
+import { readEventRecords } from './records/event-records.js';
+import type { ReadRows } from './records/event-records.js';
 import { quoted } from './migrations.js';
-import { PostgresOutboxAdmin } from './outbox-admin.js';
+import { PostgresOutboxAdmin } from './outbox/outbox-admin.js';
 import { getCells, toGap, toText } from './rows.js';
-import { PostgresScheduleAdmin } from './schedule-admin.js';
-import { getServiceRecords } from './service-records.js';
+import { PostgresScheduleAdmin } from './outbox/schedule-admin.js';
+import { getServiceRecords } from './records/service-records.js';
 
 /** @param getStore - returns the store that makes the changes that need a transaction */
 export function createPostgresAdmin<Tx>(

@@ -1,8 +1,8 @@
 import { TransactionRolledBackError } from '../../../core/errors/stores-and-tools.js';
-import { wrapKnexPool } from '../pools.js';
-import { createAdapter, readPoolOption } from './adapter.js';
-import type { PoolOption, SqlRow, StanSql } from './adapter.js';
-import { transact } from './transact.js';
+import { wrapKnexPool } from '../transactions/pools.js';
+import { createAdapter, readPoolOption } from '../transactions/adapter.js';
+import type { PoolOption, SqlRow, StanSql } from '../transactions/adapter.js';
+import { transact } from '../transactions/transact.js';
 
 /**
  * Adapter for `Knex` on Postgres. Handlers get a Knex `Transaction`.

@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 
-import { transactionContext } from '../transaction-context.js';
+import { transactionContext } from '../transactions/transaction-context.js';
 
 /**
  * Makes `@CreateRequestContext()` and `@EnsureRequestContext()` join the transaction of a running handler. Both pass a new fork,

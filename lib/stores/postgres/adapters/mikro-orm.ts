@@ -1,11 +1,11 @@
-import { instrumentPgPool } from '../instrument-pool.js';
-import { wrapKnexPool, wrapPgPool } from '../pools.js';
-import type { PoolGetter } from '../pools.js';
-import type { TransactionTracker } from '../transaction-tracker.js';
-import { createAdapter, readPoolOption } from './adapter.js';
-import type { PoolOption, SqlRow, StanSql } from './adapter.js';
+import { instrumentPgPool } from '../transactions/instrument-pool.js';
+import { wrapKnexPool, wrapPgPool } from '../transactions/pools.js';
+import type { PoolGetter } from '../transactions/pools.js';
+import type { TransactionTracker } from '../transactions/transaction-tracker.js';
+import { createAdapter, readPoolOption } from '../transactions/adapter.js';
+import type { PoolOption, SqlRow, StanSql } from '../transactions/adapter.js';
 import { configs, joinRequestContexts } from './mikro-orm-contexts.js';
-import { transact } from './transact.js';
+import { transact } from '../transactions/transact.js';
 
 /**
  * Adapter for `MikroORM` with `@mikro-orm/postgresql`. Handlers get a forked `EntityManager`, which is flushed before

@@ -1,8 +1,8 @@
 import { InvalidOptionError } from '../../../core/errors/options.js';
 import { parseSetting } from '../../../core/options/parse-settings.js';
-import { createAdapter, readPoolOption } from './adapter.js';
-import type { SqlRow, StanSql } from './adapter.js';
-import { transact } from './transact.js';
+import { createAdapter, readPoolOption } from '../transactions/adapter.js';
+import type { SqlRow, StanSql } from '../transactions/adapter.js';
+import { transact } from '../transactions/transact.js';
 
 /**
  * Adapter for a `PrismaClient`. Handlers get an interactive transaction. Pass the `pool` of `PrismaPg`: handlers with

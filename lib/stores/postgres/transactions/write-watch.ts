@@ -1,0 +1,65 @@
+import { isUnfinished } from '../../../core/errors/delivery.js';
+import type { OutsideWriteError } from '../../../core/errors/stores-and-tools.js';
+import type { Refusals } from '../../../core/store/refusals.js';
+import { findWrites, isListed } from './find-write.js';
+import type { TransactionTracker } from './transaction-tracker.js';
+
+/** One run of a handler, which may write only through the connection of its transaction. */
+export class WriteWatch {
+  private state: 'running' | 'returned' | 'ended' = 'running';
+  private readonly joined = new Set<Promise<unknown>>();
+
+  /** @param pool - the identity of the store's pool */
+  constructor(
+    readonly tracker: TransactionTracker,
+    private readonly pool: object | undefined,
+    private readonly outsideTables: readonly string[],
+    private readonly refusals: Refusals,
+  ) {}
+
+  get isRunning(): boolean {
+    return this.state !== 'ended';
+  }
+
+  async run(handler: () => Promise<void>): Promise<void> {
+    try {
+      await handler();
+      this.state = 'returned';
+      // The loop also visits calls that join in the meantime.
+      for (const call of this.joined) await call;
+    } catch (error) {
+      if (isUnfinished(error)) throw error;
+      // Their writes would fail after the rollback, and nothing may be there to catch that.
+      for (const call of this.joined) await call.catch(() => undefined);
+      throw error;
+    } finally {
+      this.state = 'ended';
+    }
+  }
+
+  /** Makes the run wait for a call that uses its transaction. It fails the run only if it fails after the handler has returned. */
+  join(call: Promise<unknown>): void {
+    const leave = (): void => {
+      if (this.state === 'running') this.joined.delete(call);
+    };
+    this.joined.add(call);
+    call.then(leave, leave);
+  }
+
+  /** Checks a statement for another connection. Returns the error to refuse it with, if any. */
+  check(text: string, client: object, pool: object | undefined): OutsideWriteError | undefined {
+    const isOwnPool = pool !== undefined && pool === this.pool;
+    // The transaction's own client gets here if no adapter has its pool.
+    if (pool === undefined && client === this.tracker.client) return undefined;
+    if (!isOwnPool && !isSameDatabase(client, this.tracker.client)) return undefined;
+    // Handlers that each hold a second connection of the store's pool can exhaust it.
+    const write = findWrites(text).find(({ command, table = '' }) =>
+      command === 'BEGIN' ? isOwnPool : !isListed(table, this.outsideTables),
+    );
+    return write === undefined ? undefined : this.refusals.add(write.command, write.table);
+  }
+}
+
+function isSameDatabase(client: object, other: object = {}): boolean {
+  return ['host', 'port', 'database'].every((name) => Reflect.get(client, name) === Reflect.get(other, name));
+}
