@@ -29,7 +29,7 @@ export class TcpProxy {
     delayMs: { toServer: 0, toClient: 0 },
     loses: undefined,
   };
-  private accepted = 0;
+  private readonly clients: Socket[] = [];
 
   constructor(upstream: () => number) {
     this.upstream = upstream;
@@ -52,7 +52,12 @@ export class TcpProxy {
 
   /** Connections ever accepted, the refused ones too. */
   get acceptedCount(): number {
-    return this.accepted;
+    return this.clients.length;
+  }
+
+  /** What has been passed on to all clients so far. */
+  get bytesToClients(): number {
+    return this.clients.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
   }
 
   /** Whether an open connection has lost bytes by now. */
@@ -127,7 +132,7 @@ export class TcpProxy {
   }
 
   private accept(client: Socket): void {
-    this.accepted += 1;
+    this.clients.push(client);
     client.on('error', () => undefined);
     if (this.network.refuses) {
       client.resetAndDestroy();

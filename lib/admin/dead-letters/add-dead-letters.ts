@@ -44,7 +44,7 @@ export async function addDeadLetters(context: AdminContext, request: DeadLetterA
 
   const at = new Date().toISOString();
   const requests = events.map((event): DeadLetterRequest => ({ ...event, by, at }));
-  await storePauses(connection, control, paused, '', (current) => withRequests(current, requests));
+  await storePauses(connection, control, paused, '', { editRequests: (current) => withRequests(current, requests) });
   const touched = events.map((event) => event.service);
   logGroups(session, 'will dead-letter', 'event', touched);
   return { done: sequences.length, remaining: 0, warnings: listWarnings(recipient, subject, events) };

@@ -7,6 +7,7 @@ import { covers } from '../../core/options/subject-patterns.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
 import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { removeDurable } from '../../drivers/stan/remove-durable.js';
+import { findRecentStart } from '../pauses/control-channel.js';
 import { storePauses } from '../pauses/store-pauses.js';
 import { readLast } from '../shared/channel-reader.js';
 import type { AdminContext } from '../shared/context.js';
@@ -31,7 +32,10 @@ export async function dropDeadLetterRequests(
     (channel === undefined || covers(channel, request.subject)) &&
     !kept.some((one) => getServiceName(one) === request.service && covers(one.subject, request.subject));
   if (last === undefined || paused === undefined || !parseDeadLetterRequests(last.data).some(isDropped)) return;
-  await storePauses(connection, control.subject, paused, '', (requests) => requests.filter((one) => !isDropped(one)));
+  await storePauses(connection, control.subject, paused, '', {
+    editRequests: (requests) => requests.filter((one) => !isDropped(one)),
+    startAt: findRecentStart(control),
+  });
 }
 
 export async function removeDurables(session: Session, planned: readonly SubscriptionDetails[]): Promise<void> {

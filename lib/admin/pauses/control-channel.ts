@@ -1,6 +1,7 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { newerPausesVersion, parsePauses, pausesVersion } from '../../core/instances/pauses.js';
 import type { StanPause } from '../../core/instances/pauses.js';
+import type { StartAt } from '../../core/options/subscription.js';
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { readLast } from '../shared/channel-reader.js';
 import { isToolReader } from '../shared/internal-subscriptions.js';
@@ -10,6 +11,16 @@ import type { Session } from '../shared/session.js';
 export function isFollowed({ subscriptions }: ChannelInfo): boolean {
   return subscriptions.some((one) => !one.isOffline && !isToolReader(one));
 }
+
+/**
+ * The start of a control channel's recent messages. Concurrent changes are close together, so an action need not read older
+ * ones. The sequences of a shared stream do not count the channel's messages.
+ */
+export function findRecentStart({ events, lastSequence, isShared }: ChannelInfo): StartAt {
+  return events <= recentMessages || isShared === true ? 'first' : { sequence: lastSequence - recentMessages + 1 };
+}
+
+const recentMessages = 200;
 
 export function toMissingControlError(service: string, control: string): AdminError {
   const problem = `"${service}" has no control channel "${control}"; give its ServerStan the option control: '${control}'`;

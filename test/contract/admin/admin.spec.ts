@@ -35,6 +35,24 @@ contractByGroup(
       return { service, subject, ...(await startServiceApp(t.broker, { options: { service }, controllers })) };
     }
 
+    it('pauses and resumes without reading the old messages of the control channel, and keeps an old pause', async () => {
+      const { service, subject, client } = await startService(() => undefined);
+      const paused = [{ subject: 'old', by: 'ann', at: new Date().toISOString() }];
+      const store = (more = {}) => client.emitAsync(`${service}:control`, { version: 1, paused, ...more });
+      const padding = 'x'.repeat(100_000);
+      for (let count = 0; count < 20; count += 1) await store({ padding });
+      await Promise.all(Array.from({ length: 1_100 }, () => store()));
+      const proxy = await startTcpProxy(() => t.broker.port);
+      const admin = createAdmin({ servers: proxy.url });
+      const listPaused = async () => (await admin.paused({ service })).items.map((one) => one.subject);
+
+      await admin.pause({ service, subject });
+      expect(await listPaused()).toEqual(['old', subject]);
+      await admin.resume({ service, subject });
+      expect(await listPaused()).toEqual(['old']);
+      expect(proxy.bytesToClients).toBeLessThan(20 * padding.length);
+    });
+
     /** A queue with one dead letter for each error message. */
     async function createQueue(messages: string[], fields = {}) {
       const queue = fresh('dead');

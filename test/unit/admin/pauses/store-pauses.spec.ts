@@ -40,6 +40,16 @@ describe('finding control channel changes that a later write overwrote', () => {
     expect(undoneSubjects(events)).toEqual(expected);
   });
 
+  it('keeps a pause that the first of the recent messages had overwritten', () => {
+    const recent = [event('b', 'b'), event('', 'a', 'b'), event('c', 'a', 'b', 'c')];
+    expect(undone(recent, false)).toBeUndefined();
+  });
+
+  it('finds an overwritten pause and resume in the recent messages', () => {
+    const recent = [event('', 'old', 'a'), event('a', 'old'), event('b', 'old', 'a', 'b'), event('c', 'old', 'a', 'c')];
+    expect(undone(recent, false)?.map(({ subject }) => subject)).toEqual(['old', 'b', 'c']);
+  });
+
   it('does not report an expired pause as overwritten', () => {
     const over = { subject: 'a', by: 'ann', at, until: new Date(1).toISOString() };
     expect(undone([{ ...event('a'), data: encodePauses([over]) }, event('b', 'b')])).toBeUndefined();
