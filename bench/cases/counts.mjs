@@ -4,6 +4,8 @@ import { runService } from '../harness/run-service.mjs';
 
 const perEvent = { implementation: 'inbox', size: 2_000, warmSize: 500 };
 const typeOrm = { ...perEvent, library: 'TypeORM' };
+const mongoDb = { ...perEvent, library: 'MongoDB' };
+const handWritten = 'hand-written service';
 const batched = { implementation: 'batch', size: 8_000, warmSize: 2_000 };
 
 export default [
@@ -38,6 +40,21 @@ export default [
     timers: 3.1,
     promises: 125,
   }),
+  {
+    name: 'counts/jetstream/mongodb',
+    title: 'MongoDB on JetStream',
+    // The driver sends one command at a time on a connection.
+    rows: [{ metric: 'roundTrips', baseline: handWritten }],
+    rounds: 1,
+    warmUp: false,
+    timeoutSeconds: 300,
+    onlyByName: true,
+    setup: runService(
+      'jetstream',
+      { [own]: mongoDb, [handWritten]: { ...mongoDb, implementation: 'handWritten' } },
+      { isCounted: true, databaseKind: 'mongodb' },
+    ),
+  },
 ];
 
 function count(kind, name, description, contestant, floors) {

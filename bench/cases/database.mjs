@@ -3,6 +3,12 @@ import { ClientStan } from 'nestjs-stan';
 import { own } from '../harness/run-case.mjs';
 
 const createView = (index) => ({ id: `view-${index}`, page: `/tickets/${index % 500}`, ms: index % 900 });
+/** One version after another of 100 entities. */
+const createVersion = (index) => ({
+  ...createView(index),
+  entity: `entity-${index % 100}`,
+  version: Math.floor(index / 100),
+});
 const perEvent = '`inbox`, concurrency 32';
 
 export default ['stan', 'jetstream'].flatMap((kind) => [
@@ -34,11 +40,22 @@ export default ['stan', 'jetstream'].flatMap((kind) => [
     name: `${kind}/postgres/inbox`,
     title: '`inbox` on Postgres, one event per transaction',
     rows: [{ metric: 'perSecond', baseline: 'raw consumer', atLeast: 0.65 }],
-    seconds: 28,
+    seconds: 45,
+    timeoutSeconds: 240,
     // The whole-service cases cover the same transaction.
     onlyByName: true,
     control: false,
     setup: ingestBursts(kind, { [own]: 'inbox', 'raw consumer': 'rawInbox' }),
+  },
+  {
+    name: `${kind}/postgres/version`,
+    title: '`version` on Postgres, on a service that keeps running',
+    rows: [{ metric: 'perSecond', baseline: '`inbox`', aim: { atLeast: 0.8 } }],
+    seconds: 50,
+    timeoutSeconds: 240,
+    onlyByName: true,
+    control: false,
+    setup: ingestBursts(kind, { [own]: 'version', '`inbox`': 'inbox' }, createVersion),
   },
 ]);
 
@@ -58,19 +75,19 @@ function ingest(kind, databaseKind, contestants) {
 }
 
 /**
- * Sends bursts to services that keep running. With a new app for each round, the JIT compiler is busy for its first 4,000
+ * Sends bursts to services that keep running. With a new app for each round, the JIT compiler is busy for thousands of
  * events, and longer rounds are too few for a stable median.
  */
-function ingestBursts(kind, services) {
+function ingestBursts(kind, services, createEvent = createView) {
   return async (env) => {
     const [broker, database] = await Promise.all([env.broker(kind), env.postgres()]);
     const publisher = new ClientStan({ ...broker.connection, clientId: 'bursts' });
     env.defer(() => publisher.close());
     const subjects = new Map();
-    let sent = 0;
+    const sent = Object.fromEntries(Object.keys(services).map((contestant) => [contestant, 0]));
     const burst = async (contestant, count) => {
       await env.call(contestant, 'database', 'expectBurst', { count });
-      const publish = () => publisher.emitAsync(subjects.get(contestant), createView((sent += 1)));
+      const publish = () => publisher.emitAsync(subjects.get(contestant), createEvent(sent[contestant]++));
       await Promise.all(Array.from({ length: count }, publish));
       return env.call(contestant, 'database', 'awaitBurst');
     };
@@ -78,7 +95,7 @@ function ingestBursts(kind, services) {
       const subject = await broker.createSubject();
       subjects.set(contestant, subject);
       await env.call(contestant, 'database', 'startService', { service, database, broker: broker.address, subject });
-      await burst(contestant, env.count(4_000));
+      await burst(contestant, env.count(10_000));
     }
     return (contestant) => burst(contestant, env.count(1_200));
   };

@@ -53,6 +53,19 @@ export default Object.entries(sizes).flatMap(([size, label]) => [
     },
   })),
   {
+    name: `payloads/${size}/check-zod`,
+    title: `check ${label} with zod`,
+    rows: [
+      { metric: 'cpuMicros', ...(size === 'large' && { aim: { atMost: 30 } }) },
+      { metric: 'cpuMicros', baseline: '`safeParse()`' },
+    ],
+    onlyByName: true,
+    setup(env) {
+      const count = env.count(size === 'small' ? 200_000 : 10_000);
+      return (client) => env.call(client, 'payloads', 'check', { client, size, count });
+    },
+  },
+  {
     name: `payloads/${size}/request`,
     title: `typed request and reply of ${label}`,
     rows: [{ metric: 'cpuMicros', baseline: "Nest's NATS transport" }],

@@ -14,6 +14,26 @@ export default [
   compare('jetstream', 'remote/typeorm', 'TypeORM', { library: 'TypeORM', atLeast: 0.58 }),
   // The others differ in their use of the database, so one broker is enough for them.
   compare('stan', 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 0.75 }),
+  {
+    name: 'jetstream/mongodb/service',
+    title: 'whole service on MongoDB',
+    rows: [
+      { metric: 'nodeCpuMicros', baseline: handWritten, aim: { atMost: 1.8 } },
+      { metric: 'perSecond', baseline: handWritten },
+    ],
+    rounds: 3,
+    warmUp: false,
+    timeoutSeconds: 1_200,
+    onlyByName: true,
+    setup: runService(
+      'jetstream',
+      {
+        [own]: { implementation: 'inbox', library: 'MongoDB', size: 3_000 },
+        [handWritten]: { implementation: 'handWritten', library: 'MongoDB', size: 3_000 },
+      },
+      { databaseKind: 'mongodb' },
+    ),
+  },
   ...['stan', 'jetstream'].flatMap((kind) => [
     {
       name: `${kind}/service/large-backlog`,
@@ -28,19 +48,22 @@ export default [
       onlyByName: true,
       setup: runService(
         kind,
-        { [own]: { implementation: 'inbox', size: 100_000 }, [small]: { implementation: 'inbox', size: 10_000 } },
+        {
+          [own]: { implementation: 'inbox', size: 100_000, warmSize: 2_000 },
+          [small]: { implementation: 'inbox', size: 10_000, warmSize: 2_000 },
+        },
         { samplesMemory: true },
       ),
     },
   ]),
 ];
 
-/** A handler with `inbox` and the outbox, against the same by hand. The baseline has the library's default options. */
+/** A handler with `inbox` and the outbox, against the same by hand. Both have the same library and set-up. */
 function compare(kind, name, description, { library, atLeast }) {
   const isRemote = name.startsWith('remote/');
   const contestants = {
     [own]: { implementation: 'inbox', library, size: 3_000 },
-    [handWritten]: { implementation: 'handWritten', library: library === 'TypeORM' ? library : 'pg', size: 3_000 },
+    [handWritten]: { implementation: 'handWritten', library, size: 3_000 },
   };
   return {
     name: `${kind}/service/${name}`,
@@ -52,9 +75,11 @@ function compare(kind, name, description, { library, atLeast }) {
       }),
       { metric: 'p99Ms', baseline: handWritten, atMost: 0.5 },
     ],
-    seconds: isRemote ? 100 : 75,
+    seconds: isRemote ? 230 : 170,
     rounds: 7,
-    timeoutSeconds: 600,
+    // Each round warms up its own service.
+    warmUp: false,
+    timeoutSeconds: 1_200,
     setup: runService(kind, contestants, { isRemote }),
   };
 }

@@ -1,24 +1,53 @@
 // The database libraries of workers/service.mjs. Each has a pool of ten connections.
 import pg from 'pg';
 
+import { openMongoDb } from './mongodb.mjs';
+import { orms } from './orms.mjs';
+
 const recordInbox = 'INSERT INTO inbox VALUES ($1, $2, $3) ON CONFLICT DO NOTHING RETURNING 1';
 
-/** @param {'pg' | 'pipelined pg' | 'TypeORM'} library */
+/** @param {string} library `pg`, `MongoDB` or a key of `orms`; with `pipelined ` in front, it is in the fast set-up */
 export async function openDatabase(library, url, schema) {
-  const config = { max: 10, options: `-c search_path=${schema}` };
-  if (library === 'TypeORM') return openTypeOrm(url, config);
-  const isPipelined = library === 'pipelined pg';
-  const pool = new pg.Pool({ connectionString: url, ...config, ...(isPipelined && { pipeline: true }) });
+  if (library === 'MongoDB') return openMongoDb(url, schema);
+  const name = library.replace(/^pipelined /, '');
+  const isPipelined = name !== library;
+  const config = { max: 10, options: `-c search_path=${schema}`, ...(isPipelined && { pipeline: true }) };
+  const db = name === 'pg' ? openPg(url, config) : await orms[name](url, config);
+  return {
+    ...db,
+    async createStore() {
+      const stores = await import('nestjs-stan/postgres');
+      // `fromPg()` takes the option itself, which a `--control` of 2.0.0 requires.
+      const prepare = isPipelined && name !== 'pg' ? { prepare: true } : {};
+      return new stores.PostgresEventStore(db.createAdapter(stores), { schema, ...prepare });
+    },
+    async createOrders() {
+      await db.pool.query(`CREATE SCHEMA ${schema}`);
+      await db.pool.query('CREATE TABLE orders (id text PRIMARY KEY, customer text, price int)');
+    },
+    countOrders: async () => (await db.pool.query('SELECT FROM orders')).rowCount,
+    drop: () => db.pool.query(`DROP SCHEMA IF EXISTS ${schema}, ${schema}_queue CASCADE`),
+    recordInbox: async (tx, ...values) =>
+      (await db.query(tx, db.toStatement?.(recordInbox) ?? recordInbox, [...values, Date.now()])).length === 1,
+  };
+}
+
+function openPg(url, config) {
+  const isPipelined = config.pipeline === true;
+  const pool = new pg.Pool({ connectionString: url, ...config });
   /** Sends the statements of both functions in one round trip if the pool allows it, and returns the second result. */
   const sendBoth = async (first, second) => {
     if (isPipelined) return (await Promise.all([first(), second()]))[1];
     await first();
     return second();
   };
+  const names = new Map();
   /** The counterpart of the store's option `prepare`. */
-  const toStatement = (name, text) => (isPipelined ? { name, text } : text);
+  const toStatement = (text) =>
+    isPipelined ? { name: names.getOrInsert(text, `statement ${names.size}`), text } : text;
   return {
     pool,
+    createAdapter: ({ fromPg }) => fromPg(pool, { prepare: isPipelined }),
     sendBoth,
     toStatement,
     async transaction(work) {
@@ -33,26 +62,8 @@ export async function openDatabase(library, url, schema) {
     },
     insertOrder: (tx, { id, customer, price }) =>
       tx.query('INSERT INTO orders VALUES ($1, $2, $3)', [id, customer, price]),
-    recordInbox: async (tx, ...values) =>
-      (await tx.query(toStatement('inbox', recordInbox), [...values, Date.now()])).rows.length === 1,
     query: async (tx, text, values) => (await tx.query(text, values)).rows,
     close: () => pool.end(),
-  };
-}
-
-async function openTypeOrm(url, extra) {
-  const { DataSource, EntitySchema } = await import('typeorm');
-  const columns = { id: { type: 'text', primary: true }, customer: { type: 'text' }, price: { type: 'int' } };
-  const Order = new EntitySchema({ name: 'orders', columns });
-  const dataSource = await new DataSource({ type: 'postgres', url, extra, entities: [Order] }).initialize();
-  return {
-    dataSource,
-    pool: dataSource,
-    transaction: (work) => dataSource.transaction(work),
-    insertOrder: (tx, { id, customer, price }) => tx.insert(Order, { id, customer, price }),
-    recordInbox: async (tx, ...values) => (await tx.query(recordInbox, [...values, Date.now()])).length === 1,
-    query: (tx, text, values) => tx.query(text, values),
-    close: () => dataSource.destroy(),
   };
 }
 
@@ -71,7 +82,7 @@ export function insertOrders(tx, orders, table = 'orders') {
 /** Records the orders in the inbox, and returns those that it did not have. */
 export async function recordNewOrders(db, tx, orders) {
   const sql = `INSERT INTO inbox SELECT 'orders', unnest($1::text[]), $2 ON CONFLICT DO NOTHING RETURNING message_id`;
-  const { rows } = await tx.query(db.toStatement('inbox batch', sql), [orders.map(({ id }) => id), Date.now()]);
+  const { rows } = await tx.query(db.toStatement(sql), [orders.map(({ id }) => id), Date.now()]);
   const newIds = new Set(rows.map((row) => row.message_id));
   return orders.filter(({ id }) => newIds.has(id));
 }

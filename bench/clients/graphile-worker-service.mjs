@@ -23,9 +23,9 @@ export function analyze(db, schema) {
 }
 
 /** With `collect`, each job holds one order, and the running jobs share their transactions. */
-export async function startOrders({ db, database, schema, accept, settings }) {
+export async function startOrders({ db, database, library, schema, accept, settings }) {
   const addJob = (tx, task, payload) =>
-    tx.query(db.toStatement('add', `SELECT id FROM ${schema}_queue.add_job($1, $2)`), [task, JSON.stringify(payload)]);
+    tx.query(db.toStatement(`SELECT id FROM ${schema}_queue.add_job($1, $2)`), [task, JSON.stringify(payload)]);
   const writeBatch = async (tx, orders) => {
     const fresh = await recordNewOrders(db, tx, orders);
     await db.sendBoth(
@@ -43,17 +43,17 @@ export async function startOrders({ db, database, schema, accept, settings }) {
       );
     });
   const task = settings.collect === undefined ? order : collectBatches(order, settings.collect);
-  const stop = await start(database, schema, settings, { order: task });
+  const stop = await start({ database, library, schema }, settings, { order: task });
   return { stop, send: (payload) => addJob(db.pool, 'order', payload) };
 }
 
-export function startShipping({ database, schema, settings }, onEvent) {
-  return start(database, schema, { ...settings, ...settings.consumer }, { ship: onEvent });
+export function startShipping({ settings, ...setup }, onEvent) {
+  return start(setup, { ...settings, ...settings.consumer }, { ship: onEvent });
 }
 
 /** Its own statements get connections of their own, so they never wait for a handler. */
-async function start(database, schema, { concurrentJobs, localQueueSize, completeDelayMs }, taskList) {
-  const pgPool = new pg.Pool({ connectionString: database.url, max: 10 });
+async function start({ database, library, schema }, { concurrentJobs, localQueueSize, completeDelayMs }, taskList) {
+  const pgPool = new pg.Pool({ connectionString: database.url, max: 10, pipeline: library === 'pipelined pg' });
   pgPool.on('error', console.error).on('connect', (client) => client.on('error', console.error));
   const worker = {
     concurrentJobs,
@@ -93,7 +93,7 @@ function addJobs(db, tx, schema, identifier, payloads) {
   const queue = `${schema}_queue`;
   const specs = `ARRAY(SELECT json_populate_recordset(NULL::${queue}.job_spec, $1))`;
   const jobs = payloads.map((payload) => ({ identifier, payload }));
-  const statement = db.toStatement('add batch', `SELECT count(*) FROM ${queue}.add_jobs(${specs})`);
+  const statement = db.toStatement(`SELECT count(*) FROM ${queue}.add_jobs(${specs})`);
   return tx.query(statement, [JSON.stringify(jobs)]);
 }
 

@@ -1,4 +1,5 @@
-// The services of workers/service.mjs, written with the raw client, and pg or TypeORM: no Nest, retries, timeouts or health checks.
+// The services of workers/service.mjs, written with the raw client, and pg, TypeORM or MongoDB's driver: no Nest, retries,
+// timeouts or health checks.
 import { once } from 'node:events';
 import { promisify } from 'node:util';
 
@@ -9,25 +10,24 @@ import stan from 'node-nats-streaming';
 import { uniqueName } from '../harness/meter.mjs';
 import { createInbox } from './database.mjs';
 import { loadClient } from './index.mjs';
-import { PollingOutbox } from './polling-outbox.mjs';
+import { MongoPollingOutbox, PollingOutbox } from './polling-outbox.mjs';
 
 /** The default of this package. */
 const maxInFlight = 64;
 
 export async function startOrders({ broker, input, output, db, accept }) {
-  const { pool, transaction, query } = db;
+  const { transaction, sendBoth = (first, second) => first().then(second) } = db;
   const publisher = await connectPublisher(broker);
-  const outbox = new PollingOutbox(pool, publisher);
-  await outbox.createTable();
-  await createInbox(db);
-  outbox.start((work) => transaction((tx) => work({ query: async (...args) => ({ rows: await query(tx, ...args) }) })));
+  const outbox = await (db.database === undefined ? startOutbox : startMongoOutbox)(db, publisher);
 
   const group = uniqueName();
   const handle = async (order, ack) => {
     await transaction(async (tx) => {
       if (!(await db.recordInbox(tx, group, order.id))) return;
-      await db.insertOrder(tx, order);
-      await outbox.add(tx, output, accept(order), { key: order.customer });
+      await sendBoth(
+        () => db.insertOrder(tx, order),
+        () => outbox.add(tx, output, accept(order), { key: order.customer }),
+      );
     });
     ack();
     outbox.kick();
@@ -45,6 +45,23 @@ export async function startOrders({ broker, input, output, db, accept }) {
 export async function startShipping({ broker, output }, onEvent) {
   const { subscribe } = await loadClient('raw client', broker);
   return subscribe(broker, { subjects: [output], group: uniqueName(), handler: 'bare', maxInFlight }, onEvent);
+}
+
+async function startOutbox(db, publisher) {
+  const { pool, transaction, query, toStatement } = db;
+  const outbox = new PollingOutbox(pool, publisher, toStatement);
+  await outbox.createTable();
+  await createInbox(db);
+  outbox.start((work) => transaction((tx) => work({ query: async (...args) => ({ rows: await query(tx, ...args) }) })));
+  return outbox;
+}
+
+async function startMongoOutbox({ database }, publisher) {
+  await database.collection('inbox').createIndex({ handledAt: 1 });
+  await database.createCollection('outbox');
+  const outbox = new MongoPollingOutbox(database, publisher);
+  outbox.start((work) => work());
+  return outbox;
 }
 
 async function connectPublisher({ kind, url, clusterId }) {

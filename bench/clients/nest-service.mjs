@@ -4,14 +4,13 @@ import { NestFactory } from '@nestjs/core';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { ClientStan, StanBatch, StanEventPattern, StanModule, StanOutbox, startService } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
-import { fromPg, fromTypeOrm, PostgresEventStore } from 'nestjs-stan/postgres';
 
 import { uniqueName } from '../harness/meter.mjs';
 import { insertOrders } from './database.mjs';
 
 const inbox = { id: ({ id }) => id };
 
-export async function startOrders({ broker, input, output, db, library, schema, accept, isBatched }) {
+export async function startOrders({ broker, input, output, db, accept, isBatched }) {
   class OrderListener {
     async handle(order, context) {
       const tx = context.getTransaction();
@@ -40,20 +39,18 @@ export async function startOrders({ broker, input, output, db, library, schema, 
 
   const [Listener, options] = isBatched ? [BatchListener, { maxInFlight: 400 }] : [OrderListener, { inbox }];
   Inject(StanOutbox)(Listener.prototype, 'outbox');
-  const sql =
-    library === 'TypeORM' ? fromTypeOrm(db.dataSource) : fromPg(db.pool, { prepare: library === 'pipelined pg' });
-  const store = new PostgresEventStore(sql, { schema });
+  const store = await db.createStore();
   const app = await start(broker, Listener, StanEventPattern(input, options), { store, outbox: true });
   return { stop: () => app.close(), send: (order) => app.get(ClientStan).emitAsync(input, order) };
 }
 
-export async function startShipping({ broker, output }, onEvent) {
+export async function startShipping({ broker, output, service = uniqueName() }, onEvent) {
   class ShippingListener {
     handle(event) {
       onEvent(event);
     }
   }
-  const app = await start(broker, ShippingListener, StanEventPattern(output));
+  const app = await start(broker, ShippingListener, StanEventPattern(output), { service });
   return () => app.close();
 }
 

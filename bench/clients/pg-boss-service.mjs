@@ -5,9 +5,9 @@ import { loadPeer } from './load-peer.mjs';
 
 const { PgBoss } = loadPeer('pg-boss');
 
-export async function prepare({ db, database, schema, orders, settings: { notify = true } }) {
+export async function prepare({ db, database, library, schema, orders, settings: { notify = true } }) {
   await createInbox(db);
-  const boss = await connect(database, schema);
+  const boss = await connect({ database, library, schema });
   for (const name of ['order', 'ship']) await boss.createQueue(name, { notify });
   if (orders.length > 0) await boss.insert('order', orders.map(toJob));
   await boss.stop({ graceful: false });
@@ -18,9 +18,9 @@ export function analyze(db, schema) {
   return db.pool.query(`ANALYZE ${schema}_queue.job_common`);
 }
 
-export async function startOrders({ db, database, schema, accept, settings }) {
+export async function startOrders({ db, database, library, schema, accept, settings }) {
   const { batchSize, localConcurrency, transactional = false } = settings;
-  const boss = await connect(database, schema, batchSize === 1 && freshStatistics);
+  const boss = await connect({ database, library, schema }, batchSize === 1 && freshStatistics);
   const handleTogether = async (jobs, tx) => {
     const orders = jobs.map(({ data }) => data);
     await insertOrders({ query: (...args) => tx.executeSql(...args) }, orders, `${schema}.orders`);
@@ -29,9 +29,10 @@ export async function startOrders({ db, database, schema, accept, settings }) {
   const handleOne = ({ data: order }) =>
     db.transaction(async (tx) => {
       if (!(await db.recordInbox(tx, 'orders', order.id))) return;
+      const executeSql = (text, values) => tx.query(db.toStatement(text), values);
       await db.sendBoth(
         () => db.insertOrder(tx, order),
-        () => boss.send('ship', accept(order), { db: { executeSql: (...args) => tx.query(...args) } }),
+        () => boss.send('ship', accept(order), { db: { executeSql } }),
       );
     });
   const handle = transactional ? handleTogether : (jobs) => Promise.all(jobs.map(handleOne));
@@ -39,13 +40,21 @@ export async function startOrders({ db, database, schema, accept, settings }) {
   return { stop: () => boss.stop(), send: (order) => boss.send('order', order) };
 }
 
-export async function startShipping({ database, schema, settings }, onEvent) {
-  const boss = await connect(database, schema);
-  await boss.work('ship', { ...withoutDelay, ...settings.consumer }, async (jobs) => {
+export async function startShipping({ database, library, schema, settings }, onEvent) {
+  const boss = await connect({ database, library, schema });
+  const workerId = await boss.work('ship', { ...withoutDelay, ...settings.consumer }, async (jobs) => {
     for (const { data } of jobs) onEvent(data);
   });
+  pollShipping = () => boss.notifyWorker(workerId);
   return () => boss.stop();
 }
+
+/** Makes the consumer fetch now. After a batch that was not full, it would wait for its next poll. */
+export function wakeShipping() {
+  pollShipping();
+}
+
+let pollShipping;
 
 /** Every setting that makes a worker fetch again at once while jobs are waiting. */
 const withoutDelay = {
@@ -58,9 +67,11 @@ const withoutDelay = {
 /** Without batches only `burstWhenReadyExceeds` applies. It reads the queue's statistics, which by default are a minute old. */
 const freshStatistics = { superviseIntervalSeconds: 1, monitorIntervalSeconds: 1, queueCacheIntervalSeconds: 1 };
 
-function connect({ url }, schema, statistics) {
+function connect({ database: { url }, library, schema }, statistics) {
   const options = { connectionString: url, schema: `${schema}_queue`, max: 12, useListenNotify: true, schedule: false };
-  return new PgBoss({ ...options, ...statistics }).on('error', console.error).start();
+  return new PgBoss({ ...options, pipeline: library === 'pipelined pg', ...statistics })
+    .on('error', console.error)
+    .start();
 }
 
 function toJob(data) {

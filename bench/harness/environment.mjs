@@ -122,6 +122,8 @@ export class Environment {
     const folder = this.folder();
     for (const name of ['clients', 'harness', 'workers'])
       cpSync(join(root, 'bench', name), join(folder, 'bench', name), { recursive: true });
+    const prismaClient = join('test', 'support', 'postgres', 'prisma-client.mjs');
+    cpSync(join(root, prismaClient), join(folder, prismaClient));
     symlinkSync(join(root, 'bench', 'other-transports'), join(folder, 'bench', 'other-transports'));
     for (const name of ['package.json', 'dist', 'node_modules'])
       symlinkSync(resolvePath(this.#options.control, name), join(folder, name));

@@ -31,6 +31,7 @@ const headings = {
   'job-queues': 'Whole service, against job queues on Postgres',
   'jetstream/service': 'Whole service on JetStream',
   'stan/service': 'Whole service on NATS Streaming',
+  orms: 'Whole service on each ORM',
   counts: 'Counts per event of the whole service',
   stan: 'NATS Streaming',
   jetstream: 'JetStream',

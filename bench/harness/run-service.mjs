@@ -4,15 +4,15 @@ import { uniqueName } from './meter.mjs';
 /**
  * Returns the `setup` of a case that runs workers/service.mjs. Each contestant has two processes: the service and its consumer.
  * @param contestants for each name, its `implementation`, its database `library`, the `size` of the measured part in events, and
- *   the `settings` of a job queue
+ *   the `settings` of a job queue; `controlLibrary` replaces `library` for `--control`
  * @param options `gapMs` sends the measured events one at a time instead of as a backlog; `store` is that of the broker;
  *   `isCounted` adds the metrics of counter.mjs
  */
-export function runService(kind, contestants, { isRemote = false, store, ...options } = {}) {
+export function runService(kind, contestants, { isRemote = false, store, databaseKind = 'postgres', ...options } = {}) {
   return async (env) => {
-    const [broker, postgres] = await Promise.all([env.broker(kind, { store }), env.postgres()]);
-    const proxy = isRemote ? await env.delayProxy(postgres.url) : undefined;
-    const database = { ...postgres, url: proxy?.url ?? postgres.url };
+    const [broker, server] = await Promise.all([env.broker(kind, { store }), env[databaseKind]()]);
+    const proxy = isRemote ? await env.delayProxy(server.url) : undefined;
+    const database = { ...server, url: proxy?.url ?? server.url };
     const backlogs = new Map();
     const fill = async (count) => {
       // Orders that are sent during a round would be part of the next round's backlog.
@@ -21,14 +21,14 @@ export function runService(kind, contestants, { isRemote = false, store, ...opti
       return { input: backlogs.get(count), output: await broker.createSubject(), brokerPid: broker.pid };
     };
     return async (contestant) => {
-      const { size, warmSize = 2_000, library = 'pg', ...own } = contestants[contestant];
+      const { size, warmSize = 10_000, library = 'pg', controlLibrary = library, ...own } = contestants[contestant];
       const warmCount = env.count(warmSize);
       const count = warmCount + env.count(size);
       const backlogCount = options.gapMs === undefined ? count : warmCount;
       const args = {
         ...options,
         ...own,
-        library,
+        library: env.isControl ? controlLibrary : library,
         database,
         count,
         warmCount,
@@ -41,7 +41,8 @@ export function runService(kind, contestants, { isRemote = false, store, ...opti
       await call('service', 'prepare');
       await call('consumer', 'startConsumer');
       const roundTripsBefore = await proxy?.countRoundTrips();
-      const [consumer] = await Promise.all([call('consumer', 'consume'), call('service', 'serve')]);
+      await call('service', 'serve');
+      const consumer = await call('consumer', 'consume');
       const roundTrips = ((await proxy?.countRoundTrips()) - roundTripsBefore) / count;
       const service = await call('service', 'measure');
       await call('consumer', 'close');

@@ -126,7 +126,7 @@ async function openPostgres(connectionString) {
   const { fromPg, PostgresEventStore } = await import('nestjs-stan/postgres');
   // The store leaves one connection free.
   const pool = new pg.Pool({ connectionString, max: 11, pipeline: true });
-  const rawPool = new pg.Pool({ connectionString, max: 10 });
+  const rawPool = new pg.Pool({ connectionString, max: 10, pipeline: true });
   const store = new PostgresEventStore(fromPg(pool), { schema: 'bench' });
   await store.prepare();
   await pool.query('CREATE TABLE IF NOT EXISTS bench.views (id text, page text, ms int)');
@@ -152,8 +152,10 @@ async function openPostgres(connectionString) {
     countRows: async () => Number((await pool.query('SELECT count(*) FROM bench.views')).rows[0].count),
     async rawTransaction(consumer, views) {
       const client = await rawPool.connect();
-      await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
-      const newIds = await recordIds(client, consumer, views.map(({ id }) => id).sort());
+      const [, newIds] = await Promise.all([
+        client.query('BEGIN ISOLATION LEVEL READ COMMITTED'),
+        recordIds(client, consumer, views.map(({ id }) => id).sort()),
+      ]);
       const newViews = views.filter(({ id }) => newIds.has(id));
       if (newViews.length > 0) await insert(client, newViews);
       await client.query('COMMIT');

@@ -6,10 +6,21 @@ import { measure, publishInWindow } from '../harness/meter.mjs';
 import { own } from '../harness/run-case.mjs';
 
 let publishOne;
+let checkOne;
 
 export async function publish({ count, ...setup }) {
   publishOne ??= await createPublish(setup);
   return measure(count, () => publishInWindow(count, 256, publishOne));
+}
+
+/** The check that a zod contract makes of each payload, alone. */
+export async function check({ client, size, count }) {
+  const { toChecker } = await import('../../dist/lib/core/payload/checkers.js');
+  const { event, zod } = payloads[size];
+  checkOne ??= client === own ? toChecker(zod, 'bench', 'defineEvents') : (data) => zod.safeParse(data);
+  return measure(count, async () => {
+    for (let index = 0; index < count; index += 1) await checkOne(event);
+  });
 }
 
 async function createPublish({ client, broker, subject, size, contract }) {

@@ -4,6 +4,7 @@ import { ClientProxyFactory, MessagePattern, Transport } from '@nestjs/microserv
 import { ClientStan, defineRequests, ServerStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { firstValueFrom, map, retry } from 'rxjs';
+import { z } from 'zod';
 
 import { payloads } from '../clients/payloads.mjs';
 import { measure, publishInWindow, uniqueName } from '../harness/meter.mjs';
@@ -21,10 +22,10 @@ export async function send({ client, broker, count, window, typedSize }) {
   return measure(count, () => publishInWindow(count, window, request));
 }
 
-async function start({ server, sendOne, pattern = MessagePattern, check = (data) => data }, event) {
+async function start({ server, sendOne, pattern = MessagePattern, respond = (data) => data }, event) {
   class Echo {
     async reply(data) {
-      return check(check(data));
+      return respond(data);
     }
   }
   pattern(subject)(Echo.prototype, 'reply', Object.getOwnPropertyDescriptor(Echo.prototype, 'reply'));
@@ -53,6 +54,19 @@ function createNests({ url }, schema) {
   const server = { transport: Transport.NATS, options: { servers: [url], queue: 'bench' } };
   const caller = ClientProxyFactory.create(server);
   if (schema === undefined) return { server, sendOne: (data) => caller.send(subject, data) };
-  const check = (data) => schema.parse(data);
-  return { server, sendOne: (data) => caller.send(subject, check(data)).pipe(map(check)), check };
+  const strictSchema = toStrict(schema);
+  // Like a contract, a sender checks the JSON that it sends, and rejects undeclared properties.
+  const toWire = (data) => strictSchema.parse(JSON.parse(JSON.stringify(data)));
+  const fromWire = (data) => schema.parse(data);
+  return {
+    server,
+    sendOne: (data) => caller.send(subject, toWire(data)).pipe(map(fromWire)),
+    respond: (data) => toWire(fromWire(data)),
+  };
+}
+
+function toStrict(schema) {
+  if (schema instanceof z.ZodArray) return schema.clone({ ...schema.def, element: toStrict(schema.element) });
+  if (!(schema instanceof z.ZodObject)) return schema;
+  return z.strictObject(Object.fromEntries(Object.entries(schema.shape).map(([key, part]) => [key, toStrict(part)])));
 }

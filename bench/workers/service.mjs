@@ -22,20 +22,26 @@ let consumed;
 /** Creates the tables, and the backlog of a job queue. The backlog on a broker is there already. */
 export async function prepare({ implementation, library, backlogCount, ...setup }) {
   db = await openDatabase(library, setup.database.url, setup.schema);
-  await db.pool.query(`CREATE SCHEMA ${setup.schema}`);
-  await db.pool.query('CREATE TABLE orders (id text PRIMARY KEY, customer text, price int)');
+  await db.createOrders();
   const service = await loadImplementation(implementation);
-  await service.prepare?.({ ...setup, db, orders: Array.from({ length: backlogCount }, (_, at) => createOrder(at)) });
+  await service.prepare?.({
+    ...setup,
+    library,
+    db,
+    orders: Array.from({ length: backlogCount }, (_, at) => createOrder(at)),
+  });
 }
 
 /**
  * Works off the backlog, and then sends itself the remaining orders, one every `gapMs`. The first `warmCount` of the `count` events
- * are not measured: they open the connections and fill the caches of Postgres.
+ * are not measured: they open the connections, fill the database's caches and warm up the JIT compiler. Resolves when the last
+ * order has reached its handler.
  */
 export async function serve({ implementation, count, warmCount, backlogCount, gapMs, samplesMemory, ...setup }) {
   const { database, broker, brokerPid, schema, isCounted } = setup;
   const readServerMicros = () => [database.pid, brokerPid].map((pid) => (pid ? getTreeCpuMicros(pid) : 0));
   let [handled, peakBytes, firstAtMs, serverMicros, stopMeter, stopCounter] = [0, 0];
+  const allHandled = Promise.withResolvers();
   /** Returns the event that announces an order. */
   const accept = ({ id, index, customer }) => {
     if (handled === warmCount) {
@@ -45,8 +51,9 @@ export async function serve({ implementation, count, warmCount, backlogCount, ga
       firstAtMs = getSystemMs();
     }
     // Autovacuum comes too late for a round. With statistics that lack the second queue, pg-boss is several times slower.
-    if (handled === warmCount / 2) void analyze?.(db, schema);
+    if (handled === Math.min(1_000, warmCount / 2)) void analyze?.(db, schema);
     handled += 1;
+    if (handled === count) allHandled.resolve();
     if (samplesMemory && handled % 2_000 === 0) peakBytes = Math.max(peakBytes, getRetainedBytes());
     return { id, index, customer, addedAtMs: getSystemMs() };
   };
@@ -63,12 +70,12 @@ export async function serve({ implementation, count, warmCount, backlogCount, ga
   };
   closeProcess = async () => {
     await stop();
-    const [{ rows }] = await db.query(db.pool, 'SELECT CAST(count(*) AS int) AS rows FROM orders');
-    await db.pool.query(`DROP SCHEMA IF EXISTS ${schema}, ${schema}_queue CASCADE`);
+    const rows = await db.countOrders();
+    await db.drop();
     await db.close();
     if (handled !== count || rows !== count) throw new Error(`${count} orders gave ${handled} runs and ${rows} rows`);
   };
-  if (backlogCount === count) return;
+  if (backlogCount === count) return allHandled.promise;
   while (handled < backlogCount) await sleep(100);
   await sleep(1_000);
   for (let index = backlogCount; index < count; index += 1) await Promise.all([send(createOrder(index)), sleep(gapMs)]);
@@ -105,9 +112,15 @@ export async function startConsumer({ implementation, count, warmCount, ...setup
   closeProcess = stop;
 }
 
-/** Resolves when every event has arrived. The latency starts before the commit and ends in the consumer's handler. */
-export function consume() {
-  return consumed;
+/**
+ * Call it after `serve()`. Resolves when every event has arrived. The latency starts before the commit and ends in the consumer's
+ * handler.
+ */
+export async function consume({ implementation, gapMs }) {
+  const { wakeShipping } = await loadImplementation(implementation);
+  // The wait for the last poll is no part of a backlog's throughput, but it is of the idle latency.
+  const timer = wakeShipping === undefined || gapMs !== undefined ? undefined : setInterval(wakeShipping, 5);
+  return consumed.finally(() => clearInterval(timer));
 }
 
 function loadImplementation(name) {
