@@ -111,6 +111,15 @@ describe('the check of an adapter', () => {
     expect(await check(fromPg(wrapper, { pool }))).toEqual({ maxTransactions: 4 });
   });
 
+  it('rejects a MikroORM whose driver has no SQL', async () => {
+    class MongoEntityManager {}
+    const sql = fromMikroOrm({ em: { fork: () => ({ transactional: (work) => work(new MongoEntityManager()) }) } });
+    await expect(sql.query(new MongoEntityManager(), 'SELECT 1', [])).rejects.toMatchObject({
+      code: 'STAN_INVALID_OPTION',
+      message: expect.stringMatching(/@mikro-orm\/postgresql.*MongoEntityManager/),
+    });
+  });
+
   it('finds the pool of a MikroORM without Knex, and its successor after a reconnect', async () => {
     let pool = new pg.Pool({ connectionString: postgres.url, max: 5 });
     const transactional = async (work) => {

@@ -1,3 +1,4 @@
+import { InvalidOptionError } from '../../../core/errors/options.js';
 import { instrumentPgPool } from '../transactions/instrument-pool.js';
 import { wrapKnexPool, wrapPgPool } from '../transactions/pools.js';
 import type { PoolGetter } from '../transactions/pools.js';
@@ -14,11 +15,12 @@ import { transact } from '../transactions/transact.js';
  * @throws InvalidOptionError (STAN_INVALID_OPTION)
  * @publicApi
  */
-export function fromMikroOrm<Manager extends MikroOrmManagerLike>(
+export function fromMikroOrm<Manager extends object>(
   orm: MikroOrmLike<Manager>,
   options: PoolOption = {},
 ): StanSql<Manager> {
   const query = async (manager: Manager, text: string, values: readonly unknown[]) => {
+    assertSqlManager(manager);
     const given: unknown[] = [];
     // MikroORM uses positional `?` placeholders, so a value that is referenced twice is passed twice.
     const positional = text.replace(/\$(\d+)/g, (_, number: string) => {
@@ -42,6 +44,14 @@ export function fromMikroOrm<Manager extends MikroOrmManagerLike>(
   return createAdapter(getPool, {
     transaction: (work) => transact({ begin, query }, work),
     query,
+  });
+}
+
+/** The types of `@mikro-orm/core` name no driver, so the compiler cannot check this. */
+function assertSqlManager(manager: object): asserts manager is MikroOrmManagerLike {
+  if (typeof (manager as Partial<MikroOrmManagerLike>).execute === 'function') return;
+  throw new InvalidOptionError('orm', 'a MikroORM with the driver @mikro-orm/postgresql', manager.constructor.name, {
+    owner: 'fromMikroOrm()',
   });
 }
 
@@ -71,13 +81,13 @@ interface MikroOrmConnection {
   getNativeClient?(): Promise<object>;
 }
 
-/** The part of MikroORM's `EntityManager` that `fromMikroOrm()` needs. @publicApi */
+/** The part of the `EntityManager` of MikroORM's SQL drivers that `fromMikroOrm()` needs. @publicApi */
 export interface MikroOrmManagerLike {
   execute(text: string, values: unknown[], method: 'all'): Promise<unknown>;
 }
 
 /** The part of a MikroORM instance that `fromMikroOrm()` needs. @publicApi */
-export interface MikroOrmLike<Manager extends MikroOrmManagerLike> {
+export interface MikroOrmLike<Manager extends object> {
   readonly em: {
     fork(): {
       transactional<T>(work: (manager: Manager) => Promise<T>): Promise<T>;
