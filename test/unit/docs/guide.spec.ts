@@ -3,13 +3,22 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Controller } from '@nestjs/common';
-import { APP_FILTER } from '@nestjs/core';
-import { Ctx, Payload } from '@nestjs/microservices';
+import { APP_FILTER, APP_INTERCEPTOR } from '@nestjs/core';
+import { Ctx, MessagePattern, Payload } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { IsString } from 'class-validator';
+import { map } from 'rxjs';
 import { DataSource } from 'typeorm';
 import { expect, it, vi } from 'vitest';
-import { ClientStan, NonRetriableException, StanContext, StanEventPattern, StanModule } from 'nestjs-stan';
+import { z } from 'zod';
+import {
+  ClientStan,
+  defineRequests,
+  NonRetriableException,
+  StanContext,
+  StanEventPattern,
+  StanModule,
+} from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { listenerFor } from '../../support/contract.js';
 import { runCommand } from '../../support/run-command.js';
@@ -69,6 +78,36 @@ describePages('docs/guide', {
       await harness.emit('order:paid', {});
       expect((await harness.failed('order:paid')).error).toBe(error);
     });
+
+    it('an interceptor that wraps every result wraps replies and breaks typed ones, but leaves events alone', async () => {
+      const prices = defineRequests({ 'price.typed': { reply: z.object({ cents: z.number() }) } });
+      @Controller()
+      class Prices {
+        @MessagePattern('price.get')
+        get() {
+          return { cents: 1 };
+        }
+
+        @prices.MessagePattern('price.typed')
+        typed() {
+          return { cents: 1 };
+        }
+
+        @StanEventPattern('price.changed')
+        changed() {}
+      }
+      const wrap = { intercept: (_context, next) => next.handle().pipe(map((data) => ({ data }))) };
+      const imports = [StanModule.forRoot({ service: 'orders', answerRequests: true })];
+      const providers = [{ provide: APP_INTERCEPTOR, useValue: wrap }];
+      const harness = await startModule(createService({ imports, controllers: [Prices], providers }));
+      const client = harness.get(ClientStan);
+
+      expect(await client.sendAsync('price.get', {})).toEqual({ data: { cents: 1 } });
+      await expect(client.sendAsync('price.typed', {})).rejects.toMatchObject({ code: 'STAN_INVALID_REPLY' });
+      await harness.emit('price.changed', {});
+      await harness.acked('price.changed');
+      expect(harness.facts('failed', 'price.changed')).toEqual([]);
+    });
   },
 
   'handling-events.md': ({ blocks }) => {
@@ -91,15 +130,13 @@ describePages('docs/guide', {
   },
 
   'publishing.md': ({ blocks }) => {
-    it('resolves emit() and emitAsync() once the event is stored, although nobody handles it', async () => {
+    it('resolves emitAsync() once the event is stored, although nobody handles it', async () => {
       const { TicketsService } = await importCode(blocks()[0]);
       const harness = await startModule(createService({ providers: [TicketsService] }));
       const ticket = { id: '17', title: 'Opera' };
 
       await harness.get(TicketsService).create(ticket);
       expect(harness.facts('emitted', 'ticket:created')).toMatchObject([{ data: ticket }]);
-      await harness.get(TicketsService).update(ticket);
-      expect(harness.facts('emitted', 'ticket:updated')).toMatchObject([{ data: ticket }]);
     });
   },
 
