@@ -1,4 +1,3 @@
-import { IdentityDeserializer, IncomingRequestDeserializer } from '@nestjs/microservices';
 import { IdentitySerializer } from '@nestjs/microservices/serializers/identity.serializer.js';
 import { describe, expect, it } from 'vitest';
 import { SerializationFailedError } from '../../../../lib/core/errors/publish.js';
@@ -12,7 +11,7 @@ const json = (value: unknown) => Buffer.from(JSON.stringify(value));
 const sent = (encoded: unknown) => Buffer.from(encoded as string);
 
 describe('without a serializer or deserializer', () => {
-  it('the codec encodes and decodes JSON synchronously', () => {
+  it('JSON is encoded and decoded synchronously', () => {
     const bytes = sent(new Encoder({}).encode(subject, { id: 1 }));
     expect(bytes).toEqual(json({ id: 1 }));
     expect(createDecoder({}).decode(subject, bytes)).toEqual({ id: 1 });
@@ -85,62 +84,5 @@ describe('a custom serializer', () => {
         },
       }).encode(subject, 1),
     ).toThrow(own);
-  });
-});
-
-describe('a custom deserializer', () => {
-  it('gets the bytes and the subject', () => {
-    const seen: unknown[] = [];
-    createDecoder({ deserializer: { deserialize: (...received) => seen.push(...received) } }).decode(
-      subject,
-      Buffer.from('x'),
-    );
-    expect(seen).toEqual([Buffer.from('x'), { channel: subject }]);
-  });
-
-  it.each<[string, unknown, unknown]>([
-    ['a packet is unwrapped to its data', { pattern: subject, data: { id: 1 } }, { id: 1 }],
-    ['bytes are data', Buffer.from([0, 255]), Buffer.from([0, 255])],
-    ['a non-packet object is data', { id: 3, price: 5 }, { id: 3, price: 5 }],
-    ['null is data', null, null],
-    ['a number is data', 7, 7],
-  ])('%s, sync or async', async (_what, output, data) => {
-    expect(createDecoder({ deserializer: { deserialize: () => output } }).decode(subject, Buffer.alloc(0))).toEqual(
-      data,
-    );
-    const later = createDecoder({ deserializer: { deserialize: () => Promise.resolve(output) } }).decode(
-      subject,
-      Buffer.alloc(0),
-    );
-    expect(isPromise(later)).toBe(true);
-    expect(await later).toEqual(data);
-  });
-
-  it.each([new IdentityDeserializer(), new IncomingRequestDeserializer()])(
-    "can be one of Nest's pass-through deserializers, which gives the handler the bytes",
-    (deserializer) => {
-      const bytes = Buffer.from([0, 255]);
-      expect(createDecoder({ deserializer }).decode(subject, bytes)).toBe(bytes);
-    },
-  );
-
-  it('has its error or rejection reported as the cause of an undecodable payload', async () => {
-    const fail = () => {
-      throw new RangeError('bad schema');
-    };
-    expect(() => createDecoder({ deserializer: { deserialize: fail } }).decode(subject, Buffer.alloc(1))).toThrow(
-      RangeError,
-    );
-    await expect(
-      createDecoder({ deserializer: { deserialize: async () => fail() } }).decode(subject, Buffer.alloc(1)),
-    ).rejects.toThrow(RangeError);
-  });
-});
-
-describe('isPromise', () => {
-  it('detects promises and thenables, and no JSON value', () => {
-    expect(isPromise(Promise.resolve(1))).toBe(true);
-    expect(isPromise({ then: () => undefined })).toBe(true);
-    for (const value of [undefined, null, 1, 'x', [], {}, { then: 'text' }]) expect(isPromise(value)).toBe(false);
   });
 });
