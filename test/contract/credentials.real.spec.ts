@@ -33,44 +33,40 @@ const driverOptions = (kind: ServerKind) => (kind === 'stan' ? {} : { driver: je
 describe.each(['stan', 'jetstream'] as const)('credentials for a real server: %s', (kind) => {
   const unavailable = !findRealServer(kind);
 
-  it.skipIf(unavailable)('are read from files that an editor or a secret store has reformatted', async () => {
+  it.skipIf(unavailable).each<[string, (creds: string) => string]>([
+    ['is as nsc writes it', (creds) => creds],
+    ['lacks the last newline', (creds) => creds.trimEnd()],
+    ['is indented', (creds) => creds.replace(/^/gm, '    ')],
+    ['has the line ends of Windows and a byte order mark', (creds) => `\uFEFF${creds.replaceAll('\n', '\r\n')}`],
+    ['has empty lines', (creds) => creds.replaceAll('\n', '\n\n')],
+    ['is on one line', (creds) => creds.replaceAll('\n', ' ')],
+  ])('are read from a file that %s', async (_, reformat) => {
     const { server, creds, file } = await startWithOperator(kind);
-    const kinds = {
-      'as nsc writes it': creds,
-      'without the last newline': creds.trimEnd(),
-      indented: creds.replace(/^/gm, '    '),
-      'with the line ends of Windows and a byte order mark': `\uFEFF${creds.replaceAll('\n', '\r\n')}`,
-      'with empty lines': creds.replaceAll('\n', '\n\n'),
-      'on one line': creds.replaceAll('\n', ' '),
-    };
-    for (const [title, text] of Object.entries(kinds)) {
-      writeFileSync(file, text);
-      const client = await startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
-      await expect(client.emitAsync('order.placed', title), title).resolves.not.toThrow();
-      await client.close();
-    }
+    writeFileSync(file, reformat(creds));
+    const client = await startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
+    await expect(client.emitAsync('order.placed', 1)).resolves.not.toThrow();
   });
 
-  it.skipIf(unavailable)('are rejected immediately, with the file name, if they are unusable', async () => {
-    const { server, creds, file } = await startWithOperator(kind);
-    const refusals = {
-      'cannot be read: ENOENT': () => rmSync(file),
-      'has no user JWT': () => writeFileSync(file, 'replace me'),
-      'has no user seed': () => writeFileSync(file, creds.slice(0, creds.indexOf('-----BEGIN USER NKEY'))),
-      'has a damaged seed': () =>
+  it.skipIf(unavailable).each<[string, (file: string, creds: string) => void]>([
+    ['cannot be read: ENOENT', (file) => rmSync(file)],
+    ['has no user JWT', (file) => writeFileSync(file, 'replace me')],
+    ['has no user seed', (file, creds) => writeFileSync(file, creds.slice(0, creds.indexOf('-----BEGIN USER NKEY')))],
+    [
+      'has a damaged seed',
+      (file, creds) =>
         writeFileSync(
           file,
           creds.replace(/(?<=^SU.{20})./m, (character) => (character === 'A' ? 'B' : 'A')),
         ),
-    };
-    for (const [reason, spoil] of Object.entries(refusals)) {
-      spoil();
-      const started = startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
-      await expect(started).rejects.toMatchObject({
-        code: 'STAN_CONNECT_FAILED',
-        message: expect.stringContaining(`the credentials file "${file}" ${reason}`),
-      });
-    }
+    ],
+  ])('are rejected immediately, with the file name, if the file %s', async (reason, spoil) => {
+    const { server, creds, file } = await startWithOperator(kind);
+    spoil(file, creds);
+    const started = startStanClient(server, { ...driverOptions(kind), connection: { userCreds: file } });
+    await expect(started).rejects.toMatchObject({
+      code: 'STAN_CONNECT_FAILED',
+      message: expect.stringContaining(`the credentials file "${file}" ${reason}`),
+    });
   });
 
   it.skipIf(unavailable)('may be temporarily missing while the server restarts', async () => {
