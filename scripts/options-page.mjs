@@ -64,6 +64,21 @@ const explainedElsewhere = {
   service:
     "The service's name, which [sets the defaults](../guide/configuration.md#defaults): 1 to 64 letters, digits, `_` and `-`.",
   contract: 'What the service may publish, from [`defineEvents()`](../guide/typed-events.md).',
+  outboxRelay: "Whether this process [publishes the outbox's events](../consistency/outbox.md#scripts).",
+  requests:
+    '[Contracts of requests](../guide/request-reply.md#typed-requests), by which the client validates them and their replies.',
+  longIntegers:
+    "`'string'` or `'number'`, to accept [integers that JavaScript would round](messages.md#payloads). A server applies it to events and requests, and a client to replies.",
+  ackMode:
+    "[When an event is acked](../guide/handling-events.md#acks). `'onDelivery'` and `'onArrival'` exclude `retry`, `maxDeliveries` and `deadLetter`.",
+  extendAckWait:
+    'Sends in-progress acks for waiting and running events, without a time limit. [Prefer `timeoutMs`](../guide/long-jobs.md#which-option-to-use).',
+  throttle: "[Holds back the handler's other events](failures.md#throttles) in this instance until the delay is over.",
+  virtualRates:
+    '[Makes `perSecond` follow only `advance()`](../guide/testing.md#testing-a-rate-limit). Needs the virtual clock.',
+  virtualDate:
+    '[Makes `Date` and `Temporal.Now` follow `advance()`](../guide/testing.md#advancing-the-clock). Needs the virtual clock.',
+  cron: 'Saves a [schedule](outbox.md#schedules) with this cron expression.',
   drainTimeoutMs: 'The time limit of a [graceful shutdown](../guide/shutdown.md). Keep it above the slowest handler.',
   serializer: 'Encodes [payloads](messages.md#payloads), sync or async; JSON by default.',
   rateLimiters: '[Named limiters](../guide/rate-limits.md#other-quotas). Each limiter stores its quota under its name.',
