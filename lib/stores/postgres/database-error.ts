@@ -19,7 +19,10 @@ export class DatabaseError extends Error {
 export function toDatabaseError(error: unknown, statement: string): DatabaseError {
   const wrapped = withWrapped(error);
   const innermost = wrapped.flatMap(({ message, originalMessage }) => [message, originalMessage].filter(isText)).at(-1);
-  const code = wrapped.flatMap((one) => [one.code, one.originalCode].filter(isText)).at(-1);
+  // Prisma drops this code of the socket, and its own P2010 looks like the SQLSTATE of a live connection.
+  const code = wrapped.some(({ kind }) => kind === 'ConnectionClosed')
+    ? 'ECONNRESET'
+    : wrapped.flatMap((one) => [one.code, one.originalCode].filter(isText)).at(-1);
   return new DatabaseError(withoutStatement(innermost ?? String(error), statement), code);
 }
 
@@ -41,6 +44,7 @@ export function isConflict(error: unknown): boolean {
 interface Wrapped {
   readonly code?: unknown;
   readonly originalCode?: unknown;
+  readonly kind?: unknown;
   readonly message?: unknown;
   readonly originalMessage?: unknown;
 }

@@ -44,10 +44,10 @@ export async function detectTimeout<Tx>(
     : new TransactionTimeoutError(reached.setting, reached.value, { cause: error });
 }
 
-/** Whether an error means that the connection is lost. Errors on a live connection have a SQLSTATE. */
+/** Whether an error means that the connection is lost. Errors on a live connection have a SQLSTATE, which `EPIPE` only resembles. */
 export function isConnectionGone(error: unknown): boolean {
   const { code = '' } = toDatabaseError(error, '');
-  return !/^[0-9A-Z]{5}$/.test(code) || /^(08|57P|25P0[34])/.test(code);
+  return !/^[0-9A-Z]{5}$/.test(code) || /^(08|57P|25P0[34]|EPIPE)/.test(code);
 }
 
 /** The first limits the time between two statements, the second (Postgres 17 and later) the whole transaction. */
