@@ -1,5 +1,5 @@
 // @module-tag slow
-import { durableQueue, outboxEnvelope } from 'nestjs-stan';
+import { allowOutsideWrites, durableQueue, outboxEnvelope } from 'nestjs-stan';
 import { fromPg } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';
 import type pg from 'pg';
@@ -234,7 +234,7 @@ contract('the version gate', (t) => {
     const work: Work = async (_event, context) => {
       runs += 1;
       // Another transaction changes the row after this one has begun, so Postgres rejects this one's write.
-      if (runs === 1) await postgres.pool.query(change);
+      if (runs === 1) await allowOutsideWrites(() => postgres.pool.query(change));
       await context.getTransaction<pg.PoolClient>().query(change);
     };
     // No sweeper: its transactions are SERIALIZABLE too, and could cause conflicts.
