@@ -17,8 +17,10 @@ export function checkForGeneratedKey(
   const readAgain = secondReads.get(data as object);
   if (readAgain === undefined) return undefined;
   const rule = { option, expected: 'the same value at each delivery' };
+  const hasKey = (payload: unknown): boolean => String(callWithPayload(derive, payload, message, rule)) === key;
   return Promise.try(readAgain).then((again) => {
-    if (String(callWithPayload(derive, again, message, rule)) === key) return;
+    // A function such as `id ?? randomUUID()` differs even for the same data. That is the app's choice, not the contract's.
+    if (hasKey(again) || !hasKey(data)) return;
     const received = 'a value that the contract generates for each delivery, so the publisher must send it';
     throw new UnusableKeyError(message.subject, message.sequence, option, rule.expected, received);
   });

@@ -93,7 +93,7 @@ export class InboxOptions {
   /**
    * The name under which ids are recorded; each consumer applies an event once. 1 to 200 characters. If it is set, a
    * wildcard handler skips an id that it has seen under another subject, instead of making a dead letter.
-   * @defaultValue service and subject, as `orders/payment:created`
+   * @defaultValue the queue group (by default the service) and the subject, as `orders/payment:created`
    */
   @Expect(streamExpected, isKey)
   readonly consumer?: string;

@@ -89,20 +89,24 @@ async function startShop(controller, store = new MemoryEventStore()) {
 }
 
 describe.each(['handler', 'batch'])('the inbox of a wildcard %s', (kind) => {
-  async function publish(inbox, steps = ['placed', 'placed', 'paid'], store?: MemoryEventStore) {
+  async function startLedger(inbox, store?: MemoryEventStore, options = {}) {
     const runs: string[] = [];
     const batch = new StanBatch<{ step: string }>((items) => void runs.push(...items.map(({ step }) => step)), {
       inbox,
     });
     @Controller()
     class Ledger {
-      @StanEventPattern('orders.*', kind === 'handler' ? { inbox } : {})
+      @StanEventPattern('orders.*', { ...options, ...(kind === 'handler' && { inbox }) })
       async record(@Payload() order: { step: string }, @Ctx() context: StanContext) {
         if (kind === 'handler') runs.push(order.step);
         else await batch.add(order, context);
       }
     }
-    const { harness, listErrors } = await startShop(Ledger, store);
+    return { runs, ...(await startShop(Ledger, store)) };
+  }
+
+  async function publish(inbox, steps = ['placed', 'placed', 'paid'], store?: MemoryEventStore) {
+    const { runs, harness, listErrors } = await startLedger(inbox, store);
     for (const step of steps) {
       await harness.emit(`orders.${step}`, { id: '17', step }, inbox.id === 'header' ? { id: '17' } : {});
       await harness.advance('1s');
@@ -125,6 +129,15 @@ describe.each(['handler', 'batch'])('the inbox of a wildcard %s', (kind) => {
       runs: ['placed'],
       errors: [],
     });
+  });
+
+  it('advises the inbox.consumer that has its ids, if it has its own queue group', async () => {
+    const { harness } = await startLedger({ id: 'header' }, undefined, { queueGroup: 'mail' });
+    for (const step of ['placed', 'paid']) {
+      await harness.emit(`orders.${step}`, { step }, { id: '17' });
+      await harness.advance('1s');
+    }
+    expect(harness.facts('failed', 'orders.paid')[0].error.message).toContain('inbox.consumer to "mail/orders.*"');
   });
 });
 
@@ -151,4 +164,20 @@ describe.each([
     await harness.advance('1s');
     expect([runs, listErrors()]).toEqual([['given'], ['UnusableKeyError']]);
   });
+});
+
+it('runs an event whose inbox.id function makes up an id, if the contract has added another value', async () => {
+  const events = defineEvents({ 'orders.paid': z.object({ id: z.string().optional(), cents: z.number().default(0) }) });
+  const runs: number[] = [];
+  @Controller()
+  class Payments {
+    @events.EventPattern('orders.paid', { inbox: { id: ({ id }) => id ?? randomUUID() } })
+    paid(@Payload() { cents }: { cents: number }) {
+      runs.push(cents);
+    }
+  }
+  const { harness, listErrors } = await startShop(Payments);
+  await harness.emit('orders.paid', {});
+  await harness.advance('1s');
+  expect([runs, listErrors()]).toEqual([[0], []]);
 });
