@@ -19,7 +19,7 @@ const folder = new URL('../../../../lib/core/options/', import.meta.url);
 /** These defaults are documented in prose because they depend on another option; see resolve-subscription.spec.ts. */
 const dependent: Readonly<Record<string, string>> = {
   concurrency: 'maxInFlight',
-  consumer: 'service and subject, as `orders/payment:created`',
+  consumer: 'the queue group (by default the service) and the subject, as `orders/payment:created`',
   onUndecodable: "'deadLetter' if one is set, else 'leave'",
 };
 
