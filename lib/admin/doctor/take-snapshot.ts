@@ -186,7 +186,8 @@ export async function readStore(store: Store, failures: Failures): Promise<Store
   const [parkedCount, entities = []] =
     (await failures.attempt('parked', store.name, () =>
       store
-        .read(async (admin) => [await admin.countParked(), await admin.listParked({}, maxParkedEntities)] as const)
+        .read((admin) => admin.countParked())
+        .then(async (count) => [count, await store.listParked({}, maxParkedEntities)] as const)
         .catch((error: unknown) => {
           if (error instanceof AdminError && error.code === 'STAN_NOT_FOUND') return undefined;
           throw error;

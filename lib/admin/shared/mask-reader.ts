@@ -1,5 +1,6 @@
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import type { OutboxEntry } from '../../core/store/outbox-admin.js';
+import type { ParkedContent } from '../../core/store/store-admin.js';
 import { inParallel } from '../../core/util/in-parallel.js';
 import { readConcurrency, readFirst } from './channel-reader.js';
 import { Deadline } from './deadline.js';
@@ -12,6 +13,8 @@ import type { Store } from './store.js';
 interface EventAddress {
   readonly subject?: string | undefined;
   readonly sequence?: number | undefined;
+  /** For a parked event, which its store keeps even after the broker has dropped it. */
+  readonly readParked?: () => Promise<ParkedContent | undefined>;
 }
 
 /** Reads the events that retry records, instances and the lists of a store only name, to learn their hidden values. */
@@ -51,9 +54,14 @@ export class MaskReader {
     });
   }
 
-  private async get({ subject, sequence }: EventAddress, channels: Channels): Promise<EventMask> {
+  private async get({ subject, sequence, readParked }: EventAddress, channels: Channels): Promise<EventMask> {
     if (subject === undefined || sequence === undefined) return this.view.mask();
-    const reading = this.readOnce(`${subject} ${sequence}`, () => this.read(subject, sequence, channels));
+    const reading = this.readOnce(`${subject} ${sequence}`, async () => {
+      const parked = await readParked?.();
+      return parked === undefined
+        ? this.read(subject, sequence, channels)
+        : this.view.mask(parked.data, parked.headerText);
+    });
     return (await reading.catch(() => undefined)) ?? this.view.mask();
   }
 

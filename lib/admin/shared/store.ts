@@ -1,7 +1,7 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { errorText } from '../../core/errors/describe.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import type { StoreAdmin } from '../../core/store/store-admin.js';
+import type { ParkedContent, ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store/store-admin.js';
 import { Deadline } from './deadline.js';
 
 /** An event store whose calls have a time limit and fail with an `AdminError`. */
@@ -25,6 +25,14 @@ export class Store {
     return this.run('changed', work, timeoutMs);
   }
 
+  async listParked(filter: ParkedFilter, limit: number): Promise<ReadableEntity[]> {
+    const entities = await this.read((admin) => admin.listParked(filter, limit));
+    return entities.map((entity) => ({
+      ...entity,
+      readParked: () => this.read(async (admin) => admin.readParked?.(entity)),
+    }));
+  }
+
   private async run<T>(verb: string, work: (admin: StoreAdmin) => Promise<T>, timeoutMs: number): Promise<T> {
     try {
       if (this.overdueCount >= maxOverdueCalls) throw new Error('it has not responded to earlier queries');
@@ -41,6 +49,10 @@ export class Store {
       throw new AdminError('STAN_UNAVAILABLE', message, { cause });
     }
   }
+}
+
+export interface ReadableEntity extends ParkedEntity {
+  readonly readParked: () => Promise<ParkedContent | undefined>;
 }
 
 const maxOverdueCalls = 3;

@@ -9,7 +9,7 @@ import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
 import type { EventMask } from '../shared/event-mask.js';
 import { Failures } from '../shared/failures.js';
 import { toIsoTime } from '../shared/format.js';
-import type { Store } from '../shared/store.js';
+import type { ReadableEntity, Store } from '../shared/store.js';
 import { waitingRules } from './outbox.js';
 
 export class Parked implements Api.StanAdminParked {
@@ -20,14 +20,12 @@ export class Parked implements Api.StanAdminParked {
     const { service: name, subject } = query;
     const consumers = name === undefined ? [undefined] : await this.listGroups(name);
     const failures = new Failures();
-    const lists = await failures.readStores(this.context.stores, (store) =>
-      store.read(async (admin) => {
-        const found: ParkedEntity[] = [];
-        for (const consumer of consumers)
-          found.push(...(await admin.listParked({ consumer, subject }, is.countNeeded(query))));
-        return found;
-      }),
-    );
+    const lists = await failures.readStores(this.context.stores, async (store) => {
+      const found: ReadableEntity[] = [];
+      for (const consumer of consumers)
+        found.push(...(await store.listParked({ consumer, subject }, is.countNeeded(query))));
+      return found;
+    });
     if (lists.length === 0) failures.throwIfAny();
     const entities = lists.flat().sort((one, other) => one.sinceMs - other.sinceMs);
     const page = is.slicePage(entities, query);

@@ -18,6 +18,8 @@ export interface StoreAdmin {
   countParked(): Promise<number>;
   /** The entities with parked events, oldest first. `subject` applies to the lowest parked version. */
   listParked(filter: ParkedFilter, limit: number): Promise<ParkedEntity[]>;
+  /** Lets the dashboard hide an event's redacted values in its `key` and `lastError`. The broker may have dropped it. */
+  readParked?(entity: ParkedEntity): Promise<ParkedContent | undefined>;
   /** Makes the parked events of an entity due now, and returns their number. */
   retryParked(entity: EntityName): Promise<number>;
   skipVersions(entity: EntityName, upTo: number): Promise<void>;
@@ -36,10 +38,15 @@ export interface ParkedEntity extends EntityName {
   readonly expected: number;
   readonly version: number;
   readonly subject: string;
-  /** Lets the dashboard read the event, to hide its redacted values in `key` and `lastError`. */
   readonly sequence?: number | undefined;
   readonly attempts: number;
   readonly lastError: string | undefined;
   readonly parked: number;
   readonly sinceMs: number;
+}
+
+/** The lowest parked event of an entity. */
+export interface ParkedContent {
+  readonly data: Buffer;
+  readonly headerText: string;
 }

@@ -2,6 +2,7 @@ import type { StanEventStore } from '../../core/store/event-store.js';
 import type { OutboxAdmin } from '../../core/store/outbox-admin.js';
 import type { EntityName, ParkedEntity, ParkedFilter, StoreAdmin } from '../../core/store/store-admin.js';
 import { withoutWriteWatch } from '../../core/store/transaction-context.js';
+import { toParkedEvent, toVersionFilter } from './documents.js';
 import { getCollection } from './driver.js';
 import type { MongoCollection } from './driver.js';
 import { readEventRecords } from './event-records.js';
@@ -46,6 +47,12 @@ export function createMongoAdmin<Session>(
       return Number(result?.['total'] ?? 0);
     },
     listParked: async (filter, limit) => listParked(await getParked(), `${prefix}.versions`, filter, limit),
+    readParked: async (entity) => {
+      const found = await (await getParked()).findOne(toVersionFilter(entity));
+      if (found === null) return undefined;
+      const { payload, headerText } = toParkedEvent(found);
+      return { data: payload, headerText };
+    },
     retryParked: async (entity) => {
       const store = await getStore();
       return withoutWriteWatch(() => store.transaction((session) => store.retryParked(session, entity)));

@@ -4,7 +4,7 @@ import { readEventRecords } from './records/event-records.js';
 import type { ReadRows } from './records/event-records.js';
 import { quoted } from './migrations.js';
 import { PostgresOutboxAdmin } from './outbox/outbox-admin.js';
-import { getCells, toGap, toText } from './rows.js';
+import { getCells, toBuffer, toGap, toText } from './rows.js';
 import { PostgresScheduleAdmin } from './outbox/schedule-admin.js';
 import { getServiceRecords } from './records/service-records.js';
 
@@ -24,6 +24,16 @@ export function createPostgresAdmin<Tx>(
       return Number(getCells(row)[0]);
     },
     listParked: (filter, limit) => listParked(query, quoted(schema), filter, limit),
+    readParked: async ({ consumer, stream, key, version }) => {
+      const [row] = await query(
+        `SELECT payload, headers FROM ${quoted(schema)}.parked
+          WHERE consumer = $1 AND stream = $2 AND key = $3 AND version = $4`,
+        [consumer, stream, key, version],
+      );
+      if (row === undefined) return undefined;
+      const [payload, headers] = getCells(row);
+      return { data: toBuffer(payload), headerText: toText(headers) };
+    },
     retryParked: async (entity) => {
       const store = await getStore();
       return store.transaction((tx) => store.retryParked(tx, entity));
