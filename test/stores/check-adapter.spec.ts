@@ -112,7 +112,9 @@ describe('the check of an adapter', () => {
   });
 
   it('rejects a MikroORM whose driver has no SQL', async () => {
-    class MongoEntityManager {}
+    class MongoEntityManager {
+      readonly name = 'default';
+    }
     const sql = fromMikroOrm({ em: { fork: () => ({ transactional: (work) => work(new MongoEntityManager()) }) } });
     await expect(sql.query(new MongoEntityManager(), 'SELECT 1', [])).rejects.toMatchObject({
       code: 'STAN_INVALID_OPTION',

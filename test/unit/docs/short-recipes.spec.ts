@@ -80,6 +80,7 @@ describe('the MikroORM recipe', () => {
       { provide: MikroORM, useValue: orm },
       { provide: EntityManager, useValue: orm.em },
     ];
+    // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- the class of a dynamic module
     const ormModule = { module: class OrmModule {}, global: true, providers, exports: providers };
     return { orm, harness: await startModule(createService({ imports: [ormModule, OrdersModule] })) };
   }
