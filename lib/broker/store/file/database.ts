@@ -24,6 +24,7 @@ export class Database {
   readonly path: string;
   private connection: DatabaseSync | undefined;
   private readonly statements = new Map<string, StatementSync>();
+  private readonly deferred: (() => void)[] = [];
   private transaction: Promise<void> | undefined;
   private failure: StoreFailedError | undefined;
 
@@ -72,6 +73,22 @@ export class Database {
     }
   }
 
+  /** Calls `write` before the current transaction commits, so that many changes can share a statement. */
+  defer(write: () => void): void {
+    if (this.failure !== undefined) return;
+    try {
+      this.transaction ??= this.begin();
+      this.deferred.push(write);
+    } catch (cause) {
+      this.fail(cause);
+    }
+  }
+
+  /** Call it before a statement that has to follow the deferred writes. */
+  writeDeferred(): void {
+    for (const write of this.deferred.splice(0)) write();
+  }
+
   flush(): Promise<void> | undefined {
     return this.failure === undefined ? this.transaction : Promise.reject(this.failure);
   }
@@ -81,6 +98,7 @@ export class Database {
     const { connection } = this;
     this.connection = undefined;
     this.transaction = undefined;
+    this.deferred.length = 0;
     this.statements.clear();
     connection?.close();
   }
@@ -110,6 +128,7 @@ export class Database {
 
   private commit(connection: DatabaseSync): void {
     if (connection !== this.connection) throw new StoreFailedError(this.directory, 'it is not open');
+    this.writeDeferred();
     this.transaction = undefined;
     try {
       if (this.failure === undefined) connection.exec('COMMIT');

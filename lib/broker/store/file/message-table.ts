@@ -1,24 +1,26 @@
 import { crc32 } from 'node:zlib';
 import type { MessageLog } from '../store.js';
 import type { Database } from './database.js';
+import type { RecentMessages } from './recent-messages.js';
 
 /** The messages of one channel. */
 export class MessageTable implements MessageLog {
   constructor(
     private readonly database: Database,
+    private readonly recent: RecentMessages,
     private readonly channel: number,
     private removedThrough: number,
     public count = 0,
     public bytes = 0,
   ) {}
 
-  static recover(database: Database, channel: number): MessageTable {
+  static recover(database: Database, recent: RecentMessages, channel: number): MessageTable {
     const sql = `
       SELECT removed_through AS removed, count(sequence) AS count, total(length(data)) AS bytes
       FROM channels LEFT JOIN messages ON channel = id
       WHERE id = ?`;
     const [row] = database.read<{ removed: number; count: number; bytes: number }>(sql, channel);
-    return new MessageTable(database, channel, row?.removed ?? 0, row?.count, row?.bytes);
+    return new MessageTable(database, recent, channel, row?.removed ?? 0, row?.count, row?.bytes);
   }
 
   get firstSequence(): number {
@@ -33,11 +35,15 @@ export class MessageTable implements MessageLog {
     // node:sqlite binds an empty array without a buffer as NULL.
     const sql = "INSERT INTO messages VALUES (?, ?, ?, ?, coalesce(?, x''))";
     this.database.write(sql, this.channel, sequence, timestampNs, crc32(encoded), encoded);
+    this.recent.add(this, sequence, encoded);
     this.count += 1;
     this.bytes += encoded.length;
   }
 
   get(sequence: number): Uint8Array | undefined {
+    if (sequence <= this.removedThrough || !this.database.isOpen) return undefined;
+    const cached = this.recent.get(this, sequence);
+    if (cached !== undefined) return cached;
     const sql = 'SELECT data FROM messages WHERE channel = ? AND sequence = ?';
     return this.database.read<{ data: Uint8Array }>(sql, this.channel, sequence)[0]?.data;
   }

@@ -2,10 +2,13 @@ import { StoreCorruptError } from '../../base/errors.js';
 import type { ChannelStore, ClientRecord, RecoveredState, ServerRecord } from '../store.js';
 import type { Database } from './database.js';
 import { MessageTable } from './message-table.js';
+import { RecentMessages } from './recent-messages.js';
 import { SubscriptionTables } from './subscription-tables.js';
 
 /** The tables of format version 3. */
 export class Tables {
+  private readonly recent = new RecentMessages();
+
   constructor(private readonly database: Database) {}
 
   create(): void {
@@ -13,6 +16,7 @@ export class Tables {
   }
 
   deleteAll(): void {
+    this.database.writeDeferred();
     for (const table of ['server', 'clients', 'channels']) this.database.write(`DELETE FROM ${table}`);
   }
 
@@ -30,7 +34,7 @@ export class Tables {
       clients: clients.map(({ record }) => parseClient(record)),
       channels: channels.map(({ id, name }) => {
         const subscriptions = new SubscriptionTables(database, id);
-        const store = { name, messages: MessageTable.recover(database, id), subscriptions };
+        const store = { name, messages: MessageTable.recover(database, this.recent, id), subscriptions };
         return { store, subscriptions: subscriptions.recover() };
       }),
     };
@@ -45,11 +49,14 @@ export class Tables {
     const { database } = this;
     const sql = 'INSERT INTO channels (name, removed_through) VALUES (?, ?) RETURNING id';
     const id = database.write<{ id: number }>(sql, name, removedThrough)[0]?.id ?? 0; // no row if the store has failed
-    const messages = new MessageTable(database, id, removedThrough);
+    const messages = new MessageTable(database, this.recent, id, removedThrough);
     return { name, messages, subscriptions: new SubscriptionTables(database, id) };
   }
 
   deleteChannel(name: string): void {
+    // The next channel may get the same id.
+    this.database.writeDeferred();
+    this.recent.clear();
     this.database.write('DELETE FROM channels WHERE name = ?', name);
   }
 
@@ -96,8 +103,9 @@ const schema = `
   CREATE TABLE IF NOT EXISTS pending (
     channel INTEGER,
     subscription INTEGER,
-    sequence INTEGER,
-    PRIMARY KEY (channel, subscription, sequence),
+    block INTEGER,
+    bits INTEGER NOT NULL,
+    PRIMARY KEY (channel, subscription, block),
     FOREIGN KEY (channel, subscription) REFERENCES subscriptions ON DELETE CASCADE
   ) WITHOUT ROWID;
   COMMIT;

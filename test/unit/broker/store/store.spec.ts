@@ -139,6 +139,31 @@ describe.each(stores)('$name', ({ make }) => {
     expect(channel?.subscriptions).toEqual([]);
   });
 
+  it('recovers the last state of each delivery, and none of a deleted channel', async () => {
+    const under = make();
+    const store = under.open();
+    await store.open();
+    store.saveServer({ clusterId: 'c' });
+    const deleted = store.createChannel('a').subscriptions;
+    deleted.create(subscription(1));
+    deleted.addPending(1, 500);
+    store.deleteChannel('a');
+    const { subscriptions } = store.createChannel('a');
+    subscriptions.create(subscription(1));
+    for (const sequence of [30, 31, 32, 63, 64]) subscriptions.addPending(1, sequence);
+    await store.flush();
+    for (const sequence of [30, 32, 63]) subscriptions.ackPending(1, sequence);
+    subscriptions.addPending(1, 63);
+    subscriptions.addPending(1, 99);
+    subscriptions.ackPending(1, 99);
+    await store.close();
+
+    const reopened = under.open();
+    cleanUpAfterTest(() => reopened.close());
+    const recovered = await reopened.open();
+    expect(recovered?.channels[0]?.subscriptions).toEqual([{ record: subscription(1, 99), pending: [31, 63, 64] }]);
+  });
+
   it('is empty after it is cleared', async () => {
     const storage = make();
     const store = await opened(storage);
