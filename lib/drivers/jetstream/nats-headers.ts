@@ -14,6 +14,16 @@ export const ttlName = 'Nats-TTL';
 const ttlLine = new RegExp(`\\r\\n${ttlName}: *([\\d.hms]+)\\r\\n`);
 const ttlUnitsMs: Readonly<Record<string, number>> = { h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
 
+const lineFeed = 0x0a;
+const lastTtlByte = ttlName.charCodeAt(ttlName.length - 1);
+
+/** Rules out most blocks of headers without decoding them: no line has the last letter of {@link ttlName} in its place. */
+export function mayHaveTtl(bytes: Uint8Array, from: number, to: number): boolean {
+  for (let at = from; at < to; at += 1)
+    if (bytes[at] === lineFeed && bytes[at + ttlName.length] === lastTtlByte) return true;
+  return false;
+}
+
 /** The TTL in a block of headers, where it is a number of seconds or a duration such as `1h30m`. */
 export function readTtlMs(block: string): number | undefined {
   const ttl = ttlLine.exec(block)?.[1];

@@ -167,13 +167,14 @@ export class JetStreamInboundMessages {
     const sid = this.numberAt(bytes, 1);
     if (size < 0 || headerSize < 0 || headerSize > size || sid < 0) return 'unknown';
     const { message, tokenStarts } = this;
-    const [subjectFrom = 0, sidFrom = 0, replyFrom = 0, afterReply = 0] = tokenStarts;
+    // Destructuring a typed array would allocate an iterator.
+    const replyFrom = tokenStarts[2] ?? 0;
     message.bytes = bytes;
     message.from = start;
-    message.subjectFrom = subjectFrom;
-    message.subjectTo = sidFrom - 1;
+    message.subjectFrom = tokenStarts[0] ?? 0;
+    message.subjectTo = (tokenStarts[1] ?? 0) - 1;
     message.replyFrom = replyFrom;
-    message.replyTo = hasReply ? afterReply - 1 : replyFrom;
+    message.replyTo = hasReply ? (tokenStarts[3] ?? 0) - 1 : replyFrom;
     message.headersFrom = lineEnd + lineEndLength;
     message.dataFrom = message.headersFrom + headerSize;
     message.dataTo = message.headersFrom + size;

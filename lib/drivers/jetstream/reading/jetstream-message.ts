@@ -3,7 +3,7 @@ import { nsPerMs } from '../../../core/util/clock.js';
 import { readText } from '../../shared/read-text.js';
 import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { NatsMessage } from '../connection/vendor-internals.js';
-import { readStanTimestampNs, readTtlMs, toHeaderText } from '../nats-headers.js';
+import { mayHaveTtl, readStanTimestampNs, readTtlMs, toHeaderText } from '../nats-headers.js';
 
 export interface MessageAcks {
   /** Acks a delivery; returns false if the subscription has ended. Never throws. */
@@ -118,7 +118,7 @@ export class JetStreamMessage implements DriverMessage {
   }
 
   get expiresAtMs(): number | undefined {
-    if (this.headersFrom === this.dataFrom) return undefined;
+    if (!mayHaveTtl(this.bytes, this.headersFrom, this.dataFrom)) return undefined;
     const ttlMs = readTtlMs(this.bytes.toString('latin1', this.headersFrom, this.dataFrom));
     return ttlMs === undefined ? undefined : this.timestampNs / nsPerMs + ttlMs;
   }
