@@ -6,10 +6,20 @@ const headlines = [
   ['handling small events from JetStream', 'the official client', 'jetstream/deliver/128b', 'raw client'],
   ['publishing small events to STAN', 'the official client', 'stan/publish/128b', 'raw client'],
   ['handling small events from STAN', 'the official client', 'stan/deliver/128b', 'raw client'],
-  ['a whole service', 'graphile-worker', 'job-queues/loopback/per-job', 'graphile-worker'],
-  ['a whole service', 'pg-boss', 'job-queues/loopback/per-job', 'pg-boss'],
+  ...[
+    ['with default options', 'per-job'],
+    ['in the fast set-up', 'fast'],
+    ['on TypeORM in the fast set-up', 'typeorm'],
+  ].flatMap(([label, name]) =>
+    ['graphile-worker', 'pg-boss'].map((peer) => [
+      `a whole service, ${label}`,
+      peer,
+      `job-queues/loopback/${name}`,
+      peer,
+    ]),
+  ),
   [
-    'a whole service',
+    'a whole service, with default options',
     'hand-written code, without retries or timeouts',
     'jetstream/service/loopback/pg-default',
     'hand-written service',
