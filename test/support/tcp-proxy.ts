@@ -29,7 +29,10 @@ export class TcpProxy {
     delayMs: { toServer: 0, toClient: 0 },
     loses: undefined,
   };
-  private readonly clients: Socket[] = [];
+  private accepted = 0;
+  /** Only open ones, since a test of memory would take the closed sockets for a leak of the library. */
+  private readonly clients = new Set<Socket>();
+  private bytesToClosedClients = 0;
 
   constructor(upstream: () => number) {
     this.upstream = upstream;
@@ -52,12 +55,12 @@ export class TcpProxy {
 
   /** Connections ever accepted, the refused ones too. */
   get acceptedCount(): number {
-    return this.clients.length;
+    return this.accepted;
   }
 
   /** What has been passed on to all clients so far. */
   get bytesToClients(): number {
-    return this.clients.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
+    return [...this.clients].reduce((sum, { bytesWritten }) => sum + bytesWritten, this.bytesToClosedClients);
   }
 
   /** Whether an open connection has lost bytes by now. */
@@ -132,7 +135,12 @@ export class TcpProxy {
   }
 
   private accept(client: Socket): void {
-    this.clients.push(client);
+    this.accepted += 1;
+    this.clients.add(client);
+    client.once('close', () => {
+      this.clients.delete(client);
+      this.bytesToClosedClients += client.bytesWritten;
+    });
     client.on('error', () => undefined);
     if (this.network.refuses) {
       client.resetAndDestroy();
