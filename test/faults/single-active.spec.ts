@@ -5,6 +5,7 @@ import type { StanClientOptions } from 'nestjs-stan';
 import { durableQueue } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
+import { showWhenTestFails } from '../support/cleanup.js';
 import type { Contract } from '../support/contract.js';
 import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -150,17 +151,27 @@ async function run(t: Contract, target: Target, { seed }: { readonly seed: numbe
     const reader = members.toSorted((one, other) => lastAtMs(other) - lastAtMs(one))[0]!;
     reader.process.kill(signal);
     await reader.process.ended();
-    reader.killedAtMs = Number(process.hrtime.bigint()) / 1e6;
+    reader.killedAtMs = nowMs();
     const index = members.indexOf(reader);
     members[index] = await start(index);
   };
   const random = createRandom(seed ?? 0);
-  const faults = [
-    () => replaceReader('SIGKILL'),
-    () => replaceReader('SIGTERM'),
-    () => chooseReader(target),
-    () => target.killServer(),
-  ];
+  const faults = Object.entries({
+    'kill the reader': () => replaceReader('SIGKILL'),
+    'stop the reader': () => replaceReader('SIGTERM'),
+    'unpin the reader': () => chooseReader(target),
+    'kill the server': () => target.killServer(),
+  });
+  const injected: { fault: string; atMs: number }[] = [];
+  const listRuns = () => all.flatMap(({ process: { facts }, killedAtMs }) => runsOf(facts, killedAtMs));
+  showWhenTestFails(() => {
+    const runs = listRuns();
+    const lanes = new Set([...findOverlaps(runs), ...findOvertakers(runs)].map(({ id }) => id % laneCount));
+    const reports = all.flatMap(({ process: { facts } }, member) => facts.map((fact) => ({ member, ...fact })));
+    const inLanes = reports.filter(({ started, done, failed }) => lanes.has((started ?? done ?? failed)! % laneCount));
+    const timeline = [...injected, ...inLanes].sort((one, other) => one.atMs - other.atMs);
+    return timeline.map((line) => JSON.stringify(line)).join('\n');
+  });
   let next: typeof faults = [];
   const doneCount = () => new Set(all.flatMap(({ process }) => process.done)).size;
   for (let from = 0; from < eventCount; from += portion) {
@@ -174,12 +185,16 @@ async function run(t: Contract, target: Target, { seed }: { readonly seed: numbe
     await eventually(() => doneCount() >= faultAt, { timeoutMs: 60_000, intervalMs: 1 });
     if (seed === undefined) continue;
     if (next.length === 0) next = [...faults];
-    const [fault] = next.splice(Math.floor(random() * next.length), 1);
-    await fault!();
+    const [fault, inject] = next.splice(Math.floor(random() * next.length), 1)[0]!;
+    injected.push({ fault, atMs: nowMs() });
+    await inject();
   }
   await eventually(() => expect(doneCount()).toBe(eventCount), { timeoutMs: 60_000, intervalMs: 100 });
-  return all.flatMap(({ process: { facts }, killedAtMs }) => runsOf(facts, killedAtMs));
+  return listRuns();
 }
+
+/** The clock that all processes share. */
+const nowMs = () => Number(process.hrtime.bigint()) / 1e6;
 
 /** Makes the server pin another reader while the current one is alive. */
 async function chooseReader({ url, subject }: Target): Promise<void> {

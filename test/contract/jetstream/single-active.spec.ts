@@ -98,46 +98,46 @@ contract(
 contract(
   'a takeover with singleActive',
   (t) => {
-    it.skipIf(natsServerMinor() < 11)(
-      'keeps the order if the previous reader acks a redelivered event late',
-      async () => {
-        const subject = fresh('changed');
-        const options = {
-          ...durableQueue(fresh('orders')),
-          startAt: 'first',
-          singleActive: true,
-          lane: () => 'one',
-        } as const;
-        const started: number[] = [];
-        const start = () =>
-          t.app({ controllers: [listenerFor(subject, options, (id: number) => void started.push(id))] });
-        await (await start()).close();
-        await emitAll(await t.client(), subject, upTo(3));
-        const { connection, request } = await connectToApi(t.broker.url);
-        const [stream] = (await request('STREAM.NAMES', { subject }))['streams']!;
-        const [consumer] = (await request(`CONSUMER.NAMES.${stream}`, {}))['consumers']!;
-        const pull = async () => {
-          const body = JSON.stringify({ batch: 1, group: 'active' });
-          const inbox = connection.subscribe(createInbox(), { max: 1 });
-          connection.publish(`$JS.API.CONSUMER.MSG.NEXT.${stream}.${consumer}`, body, { reply: inbox.getSubject() });
-          const message = (await inbox[Symbol.asyncIterator]().next()).value as Msg;
-          await request(`CONSUMER.UNPIN.${stream}.${consumer}`, { group: 'active' });
-          return message.reply!;
-        };
-        const [first, second] = [await pull(), await pull()];
-        await connection.request(first, '-NAK');
-        await start();
-        await t.eventually(async () =>
-          expect(await request(`CONSUMER.INFO.${stream}.${consumer}`, {})).toMatchObject({ num_ack_pending: 3 }),
-        );
+    it.skipIf(natsServerMinor() < 11).each([
+      ['a redelivered event', 1, [1, 2]],
+      ['an event that a restarted server has delivered as new', 3, [0, 1]],
+    ])('keeps the order if the previous reader acks %s late', async (_, ackedSequence, expected) => {
+      const subject = fresh('changed');
+      const options = {
+        ...durableQueue(fresh('orders')),
+        startAt: 'first',
+        singleActive: true,
+        lane: () => 'one',
+      } as const;
+      const started: number[] = [];
+      const start = () =>
+        t.app({ controllers: [listenerFor(subject, options, (id: number) => void started.push(id))] });
+      await (await start()).close();
+      await emitAll(await t.client(), subject, upTo(3));
+      const { connection, request } = await connectToApi(t.broker.url);
+      const [stream] = (await request('STREAM.NAMES', { subject }))['streams']!;
+      const [consumer] = (await request(`CONSUMER.NAMES.${stream}`, {}))['consumers']!;
+      const pull = async () => {
+        const body = JSON.stringify({ batch: 1, group: 'active' });
+        const inbox = connection.subscribe(createInbox(), { max: 1 });
+        connection.publish(`$JS.API.CONSUMER.MSG.NEXT.${stream}.${consumer}`, body, { reply: inbox.getSubject() });
+        const message = (await inbox[Symbol.asyncIterator]().next()).value as Msg;
+        await request(`CONSUMER.UNPIN.${stream}.${consumer}`, { group: 'active' });
+        return message.reply!;
+      };
+      const [first, second] = [await pull(), await pull()];
+      await connection.request(first, '-NAK');
+      await start();
+      await t.eventually(async () =>
+        expect(await request(`CONSUMER.INFO.${stream}.${consumer}`, {})).toMatchObject({ num_ack_pending: 3 }),
+      );
 
-        // The new reader has as many events as are pending now, but event 1 is not among them.
-        await connection.request(first, '+ACK');
-        await t.pass(1_000);
-        await connection.request(second, '-NAK');
-        await t.eventually(() => expect(started).toEqual([1, 2]));
-      },
-    );
+      // The new reader has as many events as are pending now, but event 1 is not among them.
+      await connection.request(first.split('.').with(-4, String(ackedSequence)).join('.'), '+ACK');
+      await t.pass(1_000);
+      await connection.request(second, '-NAK');
+      await t.eventually(() => expect(started).toEqual(expected));
+    });
   },
   { needs: ['nack'] },
 );

@@ -4,7 +4,8 @@ import type { PinnedMessage } from './jetstream-message.js';
  * The events that a newly pinned client collects until it has all pending ones. The server reports only their number.
  *
  * The previous client's ack can reach the server after the redelivery, as after an election. The held event is then no
- * longer pending, and would be counted in place of a missing one. So a redelivery is unverified once any ack follows it.
+ * longer pending, and would be counted in place of a missing one. So an event is unverified once any ack follows it.
+ * That includes first deliveries, since a server that has crashed may send an event as new again.
  */
 export class HeldEvents {
   readonly messages: PinnedMessage[] = [];
@@ -18,9 +19,9 @@ export class HeldEvents {
   }
 
   recordPending(count: number, ackFloor: number): void {
-    const redeliveries = this.messages.filter(({ redelivered, isOpen }) => redelivered && isOpen);
-    if (this.expectedCount === undefined) this.unverified = redeliveries.filter(({ sequence }) => sequence <= ackFloor);
-    else if (count < this.expectedCount) this.unverified = redeliveries;
+    const open = this.messages.filter(({ isOpen }) => isOpen);
+    if (this.expectedCount === undefined) this.unverified = open.filter(({ sequence }) => sequence <= ackFloor);
+    else if (count < this.expectedCount) this.unverified = open;
     this.expectedCount = count;
   }
 

@@ -5,10 +5,10 @@ import type { InboundMessage } from '../connection/inbound-messages.js';
 import type { ConsumerConfig, ConsumerInfo } from '../connection/jetstream-api.js';
 import { DeferredEvents } from './deferred-events.js';
 import { HeldEvents } from './held-events.js';
-import type { PinnedMessage } from './jetstream-message.js';
+import type { JetStreamMessage, PinnedMessage } from './jetstream-message.js';
 import type { PullRequests } from './pull-requests.js';
 
-type PinState = Pick<ConsumerInfo, 'ack_floor' | 'num_ack_pending' | 'priority_groups'>;
+type PinState = Pick<ConsumerInfo, 'ack_floor' | 'delivered' | 'num_ack_pending' | 'priority_groups'>;
 
 interface PinnedClientHost {
   readonly clock: Clock;
@@ -140,8 +140,7 @@ export class PinnedClient {
     // On a busy subject some events are always in transit, so the counts below never match.
     if (getMinAckFloor(info) >= sequence) return false;
     // Events that arrive or are acked during the request must not hide a missing one.
-    const unacked = new Set(before.filter(({ isOpen }) => isOpen).map((message) => message.sequence));
-    return info.num_ack_pending > unacked.size && !(await this.host.isDeleted(sequence));
+    return info.num_ack_pending > countPending(before, info) && !(await this.host.isDeleted(sequence));
   }
 
   end(): void {
@@ -212,7 +211,7 @@ export class PinnedClient {
   private applyInfo(info: PinState, held: HeldEvents): void {
     const { num_ack_pending: pendingCount, priority_groups: groups } = info;
     const { requests } = this.host;
-    const missingCount = pendingCount - requests.unackedCount();
+    const missingCount = pendingCount - countPending(requests.listUnacked(), info);
     held.recordPending(pendingCount, getMinAckFloor(info));
     if (groups !== undefined && groups[0]?.pinned_client_id !== this.pin) {
       // Another member may have handled the held events in the meantime.
@@ -250,6 +249,12 @@ export class PinnedClient {
     });
     this.cancelPinTimer = () => timer.cancel();
   }
+}
+
+/** How many of the server's pending events are among these. A crash can make it forget its latest deliveries. */
+function countPending(messages: readonly JetStreamMessage[], { delivered }: PinState): number {
+  const pending = messages.filter(({ isOpen, sequence }) => isOpen && sequence <= delivered.stream_seq);
+  return new Set(pending.map(({ sequence }) => sequence)).size;
 }
 
 /** Sorts by sequence, keeping the newer delivery of an event that arrived twice. */

@@ -17,7 +17,6 @@ function setUp() {
   const requests = {
     isOpen: () => true,
     isRequesting: () => false,
-    unackedCount: () => 1,
     listUnacked: () => unacked,
     pullIfIdle: nothing,
     sendPull: nothing,
@@ -47,7 +46,7 @@ function setUp() {
   };
   /** Responds to the oldest request for the consumer's state. */
   const respond = (pin: string | undefined, pending = 1, ackFloor = 0) => {
-    const info = { num_ack_pending: pending, ack_floor: { stream_seq: ackFloor } };
+    const info = { num_ack_pending: pending, ack_floor: { stream_seq: ackFloor }, delivered: { stream_seq: 9 } };
     infoRequests.shift()!({ ...info, priority_groups: [{ pinned_client_id: pin }] });
     return settled();
   };
@@ -105,6 +104,14 @@ it.each([
   take(1, { redelivered: true });
   await respond('one', 1, ackFloor);
   expect(seen).toMatchObject(expected);
+});
+
+it('does not take a running event that a restarted server has forgotten for a missing one', async () => {
+  const { seen, take, respond, unacked } = setUp();
+  unacked.push({ sequence: 10, isOpen: true });
+  take(2);
+  await respond('one', 2);
+  expect(seen.begun).toEqual([]);
 });
 
 it('lets the pinned member pull first after a leader election', async () => {
