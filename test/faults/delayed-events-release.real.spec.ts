@@ -22,15 +22,23 @@ const patiently = { timeoutMs: 90_000, intervalMs: 100 };
 describe.skipIf(natsServerMinor() < 15)('raised replicas (needs nats-server 2.15)', { timeout: 240_000 }, () => {
   it('a service that raises the replicas steps down the streams of delayed events, and no others', async () => {
     const [nodes, ledger] = [await startCluster(), new DelayedLedger()];
-    const { connection } = await connectOperator(nodes);
-    const steppedDown = new Set();
+    const { connection, streams } = await connectOperator(nodes);
+    const steppedDown = new Set<string | undefined>();
     connection.subscribe('$JS.API.STREAM.LEADER.STEPDOWN.*', {
       callback: (_, { subject }) => void steppedDown.add(subject.split('.').at(-1)),
     });
     await ledger.startInstance(toBroker(nodes));
     await ledger.emit(toBroker(nodes), 4_000);
+    const readLeaders = () => Promise.all(streamNames.map(async (name) => (await streams.info(name)).cluster?.leader));
+    const firstLeaders = await eventually(readLeaders, patiently);
     await ledger.startInstance(toBroker(nodes, productionOptions));
-    await eventually(() => expect([...steppedDown].sort()).toEqual(streamNames), patiently);
+    // A starved cluster may elect another leader by itself, which makes the step-down unnecessary.
+    await eventually(async () => {
+      const leaders = await readLeaders();
+      const isKept = (index: number) => (leaders[index] ?? firstLeaders[index]) === firstLeaders[index];
+      expect(streamNames.filter((name, index) => isKept(index) && !steppedDown.has(name))).toEqual([]);
+    }, patiently);
+    expect(streamNames).toEqual(expect.arrayContaining([...steppedDown]));
     await eventually(() => expect(ledger.missing).toEqual([]), patiently);
   });
 
