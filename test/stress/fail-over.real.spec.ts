@@ -1,5 +1,5 @@
 // Measures the cost of a failover: `npx vitest run --project stress test/stress/fail-over.real.spec.ts`. The leader of
-// each topology is killed five times under load. The figures are in docs/stan/nats-streaming.md.
+// each topology is killed five times under load.
 import { expect, it } from 'vitest';
 import { FailOverWorkload, nodeRoles } from '../support/fail-over-workload.js';
 import { rounds } from '../support/scope.js';
