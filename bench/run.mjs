@@ -19,10 +19,11 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --rounds N    run exactly N rounds per case
   --minutes N   start no case after this time (default ${defaultMinutes}); more also extends the timeout of each case
   --control DIR also run this built checkout, such as the last release, in the same rounds
+  --at-once     run the control at the same time as this checkout, and compare only their CPU time
   --profile     print where this package's process spends its CPU time
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json; repeat it to pool runs
-  --write       publish the results in docs/reference/benchmarks.md and the README; other cases keep theirs`;
+  --write       publish the cases that docs/reference/benchmarks.md and the README show; those not run keep theirs`;
 
 try {
   await main();
@@ -88,7 +89,8 @@ function readResults(files) {
 }
 
 function parseOptions() {
-  const flags = ['list', 'headlines', 'quick', 'profile', 'write', 'help'].map((name) => [name, { type: 'boolean' }]);
+  const flagNames = ['list', 'headlines', 'quick', 'at-once', 'profile', 'write', 'help'];
+  const flags = flagNames.map((name) => [name, { type: 'boolean' }]);
   const texts = ['except', 'rounds', 'minutes', 'control', 'json'].map((name) => [name, { type: 'string' }]);
   const { values, positionals } = parseArgs({
     options: { ...Object.fromEntries([...flags, ...texts]), from: { type: 'string', multiple: true } },
@@ -101,8 +103,9 @@ function parseOptions() {
   if (!(minutes > 0)) throw new Error(`--minutes must be a positive number, got "${values.minutes}"`);
   if (values.control !== undefined && !['dist', 'node_modules'].every((name) => existsSync(join(values.control, name))))
     throw new Error(`--control must be a built checkout, got "${values.control}": run npm ci and npm run build there`);
-  if (values.write && (values.quick || values.profile))
-    throw new Error('--write publishes the results, which --quick and --profile distort: leave them out');
+  if (values['at-once'] && values.control === undefined) throw new Error('--at-once needs --control');
+  if (values.write && (values.quick || values.profile || values['at-once']))
+    throw new Error('--write publishes the results, which --quick, --profile and --at-once distort: leave them out');
   return { ...values, rounds, minutes, names: positionals };
 }
 

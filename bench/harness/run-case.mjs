@@ -16,8 +16,12 @@ const maxRounds = 25;
  * part of the result. See ../README.md for the fields of a case.
  */
 export async function runCase(benchCase, options) {
-  const { name, title, rows } = benchCase;
+  const { name, title } = benchCase;
   const hasControl = options.control !== undefined && benchCase.control !== false;
+  const isAtOnce = hasControl && options['at-once'];
+  // The slower contestant finishes alone, which flatters its rate, so only CPU time is compared.
+  const cpuMetrics = benchCase.rows.map(({ metric }) => metric).filter((metric) => metric.endsWith('CpuMicros'));
+  const rows = isAtOnce ? [...new Set(['cpuMicros', ...cpuMetrics])].map((metric) => ({ metric })) : benchCase.rows;
   const timeoutSeconds =
     (benchCase.timeoutSeconds ?? 90) * Math.max(hasControl ? 2 : 1, options.minutes / defaultMinutes);
   const startedAt = performance.now();
@@ -33,7 +37,8 @@ export async function runCase(benchCase, options) {
     const timeout = new Promise((_, reject) => {
       timer = setTimeout(() => reject(new Error(`timed out after ${timeoutSeconds} s`)), timeoutSeconds * 1_000);
     });
-    if (skipped === undefined) await Promise.race([runRounds(benchCase, env, options, { samples, errors }), timeout]);
+    const runAll = isAtOnce ? runAtOnce : runRounds;
+    if (skipped === undefined) await Promise.race([runAll(benchCase, env, options, { samples, errors }), timeout]);
   } catch (error) {
     errors.push(error.message);
   }
@@ -100,6 +105,20 @@ async function runRounds(benchCase, env, options, { samples, errors }) {
     if (round % 2 === 1) contestants = [...contestants.slice(1), ...contestants.slice(0, 1)];
     const nextRoundEndsAt = 2 * performance.now() - roundStartedAt;
     if (fixedRounds === undefined && round + 1 >= minRounds && nextRoundEndsAt > deadline) return;
+  }
+}
+
+/** Runs this checkout and the control at the same time, each on its own servers, so that a slow period hits both alike. */
+async function runAtOnce(benchCase, env, options, { samples }) {
+  const controlEnv = Object.assign(new Environment(options), { isControl: true });
+  env.defer(() => controlEnv.close());
+  const runs = [await benchCase.setup(env), await benchCase.setup(controlEnv)];
+  options.onSetUp?.();
+  for (let round = benchCase.warmUp === false ? 0 : -1; round < (options.rounds ?? 3); round += 1) {
+    const [ownSample, controlSample] = await Promise.all(runs.map((run) => run(own)));
+    if (round < 0) continue;
+    samples.get(own).push(ownSample);
+    samples.get(control).push(controlSample);
   }
 }
 
