@@ -25,7 +25,7 @@ export default [
   {
     ...publish('jetstream', '128 B', 10_000, [throughput(), { metric: 'perSecond', baseline: 'other transport' }], 6),
     name: 'jetstream/publish/128b-libraries',
-    title: 'the same, in rounds of 10,000',
+    title: 'publish 128 B, in rounds of 10,000',
   },
   deliver('jetstream', '128 B', 80_000, [throughput(), cpu()]),
   {

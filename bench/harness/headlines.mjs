@@ -1,4 +1,5 @@
 import { formatFigure } from './report.mjs';
+import { isShown } from './shown.mjs';
 
 /** The README's table: the work, the alternative, and the case and baseline whose throughput it shows. */
 const headlines = [
@@ -28,7 +29,8 @@ const headlines = [
 ];
 
 /** The README's cases, and the variants whose rates a reader compares with theirs. */
-export const isHeadlineCase = ({ name }) => /^(job-queues|(stan|jetstream)\/(service|publish|deliver))\//.test(name);
+export const isHeadlineCase = ({ name }) =>
+  isShown({ name }) && /^(job-queues|(stan|jetstream)\/(service|publish|deliver))\//.test(name);
 
 /** Separate runs differ by more than the rounds of one run. */
 export const minHeadlineRuns = 3;

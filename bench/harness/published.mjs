@@ -6,6 +6,7 @@ import { format, resolveConfig } from 'prettier';
 import { formatChart } from './chart.mjs';
 import { formatHeadlines, isHeadlineCase, minHeadlineRuns } from './headlines.mjs';
 import { formatTables } from './report.mjs';
+import { isShown, selectShownRows } from './shown.mjs';
 
 const root = join(import.meta.dirname, '..', '..');
 
@@ -20,10 +21,10 @@ export async function publish(cases, results) {
   const all = [...readPublished(), ...selectPublishable(cases, results)];
   const latest = new Map(all.map((result) => [result.name, result]));
   const published = cases
-    .filter(({ name, onlyByName }) => !onlyByName && latest.has(name))
+    .filter((benchCase) => isShown(benchCase) && latest.has(benchCase.name))
     .map(({ name, title }) => {
       const { machine, runs, rows } = latest.get(name);
-      return { name, title, machine, runs, rows: rows.map(withoutBounds) };
+      return { name, title, machine, runs, rows: selectShownRows(name, rows).map(withoutBounds) };
     });
   writeFileSync(file, published.map((result) => `${JSON.stringify(result)}\n`).join(''));
   for (const [path, text] of await formatPages(published)) writeFileSync(path, text);
@@ -33,7 +34,7 @@ export async function publish(cases, results) {
 export function selectPublishable(cases, results) {
   const completed = results.filter(({ errors, skipped }) => errors.length === 0 && skipped === undefined);
   const missing = cases
-    .filter((benchCase) => isHeadlineCase(benchCase) && !benchCase.onlyByName)
+    .filter(isHeadlineCase)
     .map(({ name }) => name)
     .filter((name) => !completed.some((result) => result.name === name && result.runs >= minHeadlineRuns));
   if (missing.length === 0 || !completed.some(isHeadlineCase)) return completed;
