@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest, showWhenTestFails } from '../support/cleanup.js';
 import { contract, upTo } from '../support/contract.js';
-import { buildLastRelease, isShallowClone } from '../support/last-release.js';
+import { buildRelease, isShallowClone, release2Commit } from '../support/last-release.js';
 import { query } from '../support/postgres/replicated-postgres.js';
 import { startPostgres } from '../support/postgres/use-postgres.js';
 import { eventually, quietFor, withDeadline } from '../support/wait.js';
@@ -26,14 +26,14 @@ const recordOccurrences = `
 contract(
   'outbox schedules under kills and edits',
   (t) => {
-    const title = 'apply each occurrence once, and outlast instances of the last release';
+    const title = 'apply each occurrence once, and outlast instances of 2.0.0';
     if (isShallowClone()) {
-      it.skip(`${title} (skipped: a shallow clone lacks the last release)`);
+      it.skip(`${title} (skipped: a shallow clone lacks 2.0.0)`);
       return;
     }
 
     it(title, async ({ annotate }) => {
-      const [postgres, checkout] = await Promise.all([startPostgres(), buildLastRelease()]);
+      const [postgres, checkout] = await Promise.all([startPostgres(), buildRelease(release2Commit)]);
       cleanUpAfterTest(postgres.stop);
       // A program imports the package whose folder it is in.
       const oldProgram = join(checkout, `scheduled-member-${t.name}.mjs`);
@@ -77,7 +77,7 @@ contract(
       await editAndKill();
       await untilApplied(tenants.length, `release = 'old'`);
 
-      // Alone, the last release publishes the occurrences that are left, and does not touch the schedules that fall due.
+      // Alone, 2.0.0 publishes the occurrences that are left, and does not touch the schedules that fall due.
       await members.shift()!.kill();
       const untilPublished = () =>
         eventually(
@@ -101,7 +101,7 @@ contract(
       expect(fired).toEqual([...new Set(fired)]);
       await eventually(async () => expect(await readIds('effects')).toEqual(fired), patient);
       await annotate(
-        `${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by the last release`,
+        `${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by 2.0.0`,
       );
     });
   },

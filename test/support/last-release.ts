@@ -8,6 +8,9 @@ import { findLastRelease } from '../../scripts/release-grid/last-release.mjs';
 const root = join(import.meta.dirname, '..', '..');
 const run = promisify(execFile);
 
+/** Release 2.0.0, the last one with an LMDB store, without schedules, and with one digest for each entity. */
+export const release2Commit = 'd4776d79ce978437ac0cc0d2c26545f1b74e4ce4';
+
 export async function buildLastRelease(): Promise<string> {
   return buildRelease(findLastRelease(root).commit);
 }

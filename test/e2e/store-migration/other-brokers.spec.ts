@@ -10,10 +10,8 @@ import type { Store } from 'nestjs-stan/broker';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { readState, unpackStore } from '../../released/file-store/unpack.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
-import { buildRelease, isShallowClone } from '../../support/last-release.js';
+import { buildRelease, isShallowClone, release2Commit } from '../../support/last-release.js';
 
-/** Release 2.0.0, the last one with an LMDB store. */
-const lmdbCommit = 'd4776d79ce978437ac0cc0d2c26545f1b74e4ce4';
 const locked = { name: 'StoreLockedError', code: 'STAN_BROKER_START_FAILED' };
 
 it('a directory is refused while another process has it open, and opens whole once that is killed', async () => {
@@ -31,7 +29,7 @@ describe.skipIf(isShallowClone())('beside release 2.0.0 (needs the git history)'
   let LmdbStore: new (options: { directory: string }) => Store;
 
   beforeAll(async () => {
-    checkout = await buildRelease(lmdbCommit);
+    checkout = await buildRelease(release2Commit);
     const entryPoint = pathToFileURL(join(checkout, 'dist/lib/broker/index.js')).href;
     ({ LmdbStore } = (await import(entryPoint)) as { LmdbStore: typeof LmdbStore });
   }, 300_000);
