@@ -8,7 +8,8 @@ export interface LmdbPackage {
 }
 
 interface LmdbEnvironment {
-  getBinary(key: Buffer): Buffer | undefined;
+  /** Only lmdb 3 returns a `Buffer`. */
+  getBinary(key: Buffer): Uint8Array | undefined;
   getKeys(range: object): Iterable<Buffer>;
   close(): Promise<void>;
 }
@@ -59,8 +60,9 @@ export class LmdbRows {
 
   /** A value without its checksum. */
   read(key: string, what: string): Buffer {
-    const row = this.changes.get(key) ?? this.environment.getBinary(Buffer.from(key, 'latin1'));
-    if (row === undefined) throw new Error(`${what} is missing`);
+    const bytes = this.changes.get(key) ?? this.environment.getBinary(Buffer.from(key, 'latin1'));
+    if (bytes === undefined) throw new Error(`${what} is missing`);
+    const row = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     const body = row.subarray(4);
     if (row.length < 4 || crc32(body) !== row.readUInt32BE()) throw new Error(`${what} has a wrong checksum`);
     return body;
