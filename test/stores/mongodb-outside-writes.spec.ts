@@ -48,15 +48,19 @@ describeWithMongo('a handler on MongoDB', () => {
       (target, options) => target.initializeOrderedBulkOp(options).insert({}).execute(),
       (target, options) => target.initializeUnorderedBulkOp().insert({}).execute(options),
       (_target, options) => client.db().command({ insert: 'payments', documents: [{}] }, options),
-      ({ namespace }, options) => client.bulkWrite([{ namespace, name: 'insertOne', document: {} }], options),
     ];
+    const hasClientBulkWrite = (await client.db().admin().buildInfo())['versionArray'][0] >= 8;
+    if (hasClientBulkWrite)
+      writes.push(({ namespace }, options) =>
+        client.bulkWrite([{ namespace, name: 'insertOne', document: {} }], options),
+      );
     const refusal = { code: 'STAN_OUTSIDE_WRITE', table: 'payments' };
     for (const write of writes) await expect(handle(() => write(payments, {}))).rejects.toMatchObject(refusal);
     for (const stage of [{ $out: 'payments' }, { $merge: { into: 'payments' } }])
       await expect(handle(() => payments.aggregate([stage]).toArray())).rejects.toMatchObject(refusal);
     expect(await payments.countDocuments()).toBe(0);
     for (const write of writes) await handle((session) => write(payments, { session }));
-    expect(await payments.countDocuments()).toBe(5);
+    expect(await payments.countDocuments()).toBe(hasClientBulkWrite ? 5 : 4);
   });
 
   it('may read, build an index and write to outsideTables without its session', async () => {

@@ -3,11 +3,12 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { versionAbove } from '../../lib/core/errors/installed-version.js';
 
-const name = '@nestjs/microservices';
 const installed = createRequire(join(process.env['TEST_DEPENDENCIES'] ?? import.meta.dirname, 'package.json'));
 
-/** The version of Nest in this run, which scripts/test-versions.mjs may have replaced. */
-export const nestVersion = versionAbove(dirname(installed.resolve(name)), name)!;
+/** The version of a package in this run, which scripts/test-versions.mjs may have replaced. */
+export const getInstalledVersion = (name: string): string => versionAbove(dirname(installed.resolve(name)), name)!;
+
+export const nestVersion = getInstalledVersion('@nestjs/microservices');
 export const nestMajor = Number.parseInt(nestVersion, 10);
 
 /** They are missing in Nest 10 and 11.0. */

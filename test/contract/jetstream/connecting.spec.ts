@@ -9,6 +9,7 @@ import { expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { contract, emitAll, listenerFor, upTo } from '../../support/contract.js';
 import { fresh } from '../../support/fresh.js';
+import { getInstalledVersion } from '../../support/nest-version.js';
 import { startRealServer } from '../../support/real-server.js';
 import { collectingLogger, startStanApp, startStanClient } from '../../support/stan-app.js';
 import { startTcpProxy } from '../../support/tcp-proxy.js';
@@ -45,7 +46,9 @@ contract(
       await expect(connecting).rejects.not.toThrow(/clusterId/);
     });
 
-    it('keeps reconnecting while an async authenticator rejects', async () => {
+    it('keeps reconnecting while an async authenticator rejects', async ({ skip }) => {
+      const minor = Number(getInstalledVersion('@nats-io/transport-node').split('.')[1]);
+      skip(minor < 5, 'async authenticators need @nats-io/transport-node 3.5');
       const server = await startRealServer({ kind: 'jetstream', args: ['--auth', 'abc'] });
       const proxy = await startTcpProxy(() => Number(new URL(server.url).port));
       let failures = 0;
