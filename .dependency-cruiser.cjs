@@ -38,6 +38,7 @@ const nestLayers = [
   ['module/'],
   ['health/'],
   ['stan-outbox.ts'],
+  ['outbox/'],
   ['server-stan.ts', 'client-stan.ts'],
   ['server/', 'client/', 'request-contract.ts'],
   ['subscriptions/', 'requests/'],
