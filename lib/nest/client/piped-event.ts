@@ -7,7 +7,8 @@ import type { RunEmits } from '../../core/publishing/run-emits.js';
 
 /**
  * The result of `emit().pipe()` within a run. Every operator subscribes with an error callback, so only the last subscriber
- * shows whether the app handles errors. If it does not, the run waits until the event is stored or the pipeline ends.
+ * shows whether the app handles errors. The operators claim the event, so a pipeline without an error callback gets a record
+ * of its own, which is pending until the event is stored or the pipeline ends.
  */
 export class PipedEvent extends Observable<PublishReceipt> {
   private constructor(
@@ -34,28 +35,25 @@ export class PipedEvent extends Observable<PublishReceipt> {
   ): Subscription {
     const observer = toObserver(observerOrNext, error, complete);
     const { event, run, report } = this.origin;
-    const ticket = {};
-    if (typeof observer.error === 'function' || !run.add(ticket)) return super.subscribe(observer);
-    let isPending = true;
-    const release = (): void => {
-      if (isPending) run.release(ticket);
-      isPending = false;
-    };
+    const record = typeof observer.error === 'function' ? undefined : run.add();
+    if (record === undefined) return super.subscribe(observer);
     // It subscribes first, so that an error after the event is stored stays the app's own.
-    const stored = event.subscribe({ next: release, error: () => undefined });
+    const stored = event.subscribe({ next: () => record.store(), error: () => undefined });
     const subscription = super.subscribe({
       next: (value) => observer.next?.(value),
       error: (thrown: unknown) => {
-        if (!isPending) throw thrown;
-        isPending = false;
+        if (record.state !== 'pending') throw thrown;
         const failure = isError(thrown) ? thrown : new Error(errorText(thrown), { cause: thrown });
-        run.fail(ticket, failure);
+        record.fail(failure);
         report(failure);
       },
       complete: () => observer.complete?.(),
     });
     subscription.add(stored);
-    subscription.add(release);
+    // The pipeline has caught the error, or was unsubscribed.
+    subscription.add(() => {
+      if (record.state === 'pending') record.claim();
+    });
     return subscription;
   }
 }
