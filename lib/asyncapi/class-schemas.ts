@@ -2,6 +2,7 @@ import type { MetadataStorage } from 'class-validator';
 import { readInitializers } from '../core/payload/declarations.js';
 import type { PayloadClass } from '../core/payload/schemas.js';
 import { AsyncApiError } from '../core/errors/stores-and-tools.js';
+import { getTransformerStorage } from '../core/util/transformer-storage.js';
 import type { ClassSchemas, JsonSchema } from './json-schema.js';
 import { pointerTo } from './json-schema.js';
 import type { ValidatorMetadata } from './validator-schemas.js';
@@ -16,7 +17,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
   // Loaded lazily, since a service without classes in its contracts need not install it.
   const validator = await import('class-validator');
   const storage = validator.getMetadataStorage();
-  const transformer = await loadTransformerStorage();
+  const transformer = getTransformerStorage();
   const names = new Map<PayloadClass, string>();
   const named = new Map<string, JsonSchema>();
 
@@ -42,7 +43,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
     hasValidator(metadata, 'minLength', 'isLength') ? {} : { minLength: 1 };
   const nestedValidation = (metadata: ValidatorMetadata): JsonSchema => {
     const declared = getDeclaredType(metadata);
-    const type = getNestedType(transformer, metadata.target, metadata.propertyName) ?? declared;
+    const type = getNestedType(metadata.target, metadata.propertyName) ?? declared;
     if (typeof type !== 'function' || builtIns.includes(type)) return {};
     const schema = { $ref: pointerTo(registerClass(type as PayloadClass)) };
     // `@ValidateNested()` checks the items of an array even without `each`.
@@ -58,7 +59,7 @@ export async function loadClassSchemas(): Promise<ClassSchemas> {
   };
   const toSchema = (type: PayloadClass): JsonSchema => {
     const schema = converter.targetConstructorToSchema(type, options) as JsonSchema;
-    return allowAbsentValues(unwrapSingleObjects(schema, type, transformer), type, storage);
+    return allowAbsentValues(unwrapSingleObjects(schema, type), type, storage);
   };
 
   return {
@@ -76,14 +77,6 @@ interface Converter {
   targetConstructorToSchema(type: PayloadClass, options: object): object;
 }
 
-/** The part of class-transformer's metadata storage that is used here. */
-interface TransformerStorage {
-  findTypeMetadata(
-    target: PayloadClass,
-    propertyName: string,
-  ): { readonly typeFunction: (options: object) => unknown } | undefined;
-}
-
 /** The `design:type` of a property that has no class of its own. */
 const builtIns: readonly unknown[] = [Object, Array, String, Number, Boolean, Map, Set];
 
@@ -96,18 +89,9 @@ async function loadConverter(): Promise<Converter> {
   }
 }
 
-/** Holds the `@Type()` of nested properties. class-transformer exports it only from this file. */
-async function loadTransformerStorage(): Promise<TransformerStorage | undefined> {
-  const file = 'class-transformer/cjs/storage.js';
-  const loaded = (await import(file).catch(() => ({}))) as {
-    readonly defaultMetadataStorage?: TransformerStorage;
-  };
-  return loaded.defaultMetadataStorage;
-}
-
 /** The class in the `@Type()` of a property. `Object` if the function chooses the class by the payload. */
-function getNestedType(transformer: TransformerStorage | undefined, type: PayloadClass, property: string): unknown {
-  const typeFunction = transformer?.findTypeMetadata(type, property)?.typeFunction;
+function getNestedType(type: PayloadClass, property: string): unknown {
+  const typeFunction = getTransformerStorage()?.findTypeMetadata(type, property)?.typeFunction;
   const withoutPayload = {
     property,
     get object(): never {
@@ -122,18 +106,14 @@ function getNestedType(transformer: TransformerStorage | undefined, type: Payloa
 }
 
 /** The converter takes `@ValidateNested({ each: true })` for a list, but class-validator accepts it on an object too. */
-function unwrapSingleObjects(
-  schema: JsonSchema,
-  type: PayloadClass,
-  transformer: TransformerStorage | undefined,
-): JsonSchema {
+function unwrapSingleObjects(schema: JsonSchema, type: PayloadClass): JsonSchema {
   if (typeof schema === 'boolean' || typeof schema['properties'] !== 'object') return schema;
   const properties = Object.entries(schema['properties'] as Record<string, { items?: object }>).map(
     ([name, property]) => {
       const { items } = property;
       if (items === undefined || !('$ref' in items)) return [name, property];
       const declared: unknown = Reflect.getMetadata('design:type', type.prototype as object, name);
-      const isSingle = declared !== undefined && declared === getNestedType(transformer, type, name);
+      const isSingle = declared !== undefined && declared === getNestedType(type, name);
       return [name, isSingle ? items : property];
     },
   );

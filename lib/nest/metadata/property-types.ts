@@ -1,6 +1,6 @@
-import classPackages from '../../core/payload/class-packages.cjs';
-import type { TransformerStorage } from '../../core/payload/discriminators.js';
 import type { PayloadClass } from '../../core/payload/schemas.js';
+import classPackages from '../../core/util/class-packages.cjs';
+import { getTransformerStorage } from '../../core/util/transformer-storage.js';
 
 /** The declared type of a property, and the classes in its `@Type()`. */
 export function listPropertyClasses(type: PayloadClass, property: string): unknown[] {
@@ -44,8 +44,7 @@ function getDeclaredType(type: PayloadClass, property: string): unknown {
 
 /** Undefined if the property has no `@Type()`. */
 function listTypeClasses(type: PayloadClass, property: string): unknown[] | undefined {
-  const storage = classPackages.transformerStorage() as TransformerStorage | undefined;
-  const metadata = storage?.findTypeMetadata(type, property);
+  const metadata = getTransformerStorage()?.findTypeMetadata(type, property);
   if (metadata === undefined) return undefined;
   const subTypes = metadata.options?.discriminator?.subTypes.map(({ value }) => value) ?? [];
   try {
