@@ -1,5 +1,7 @@
 import { Controller, Module } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
+import { plainToInstance } from 'class-transformer';
+import { IsDate } from 'class-validator';
 import { ClientStan, ServerStan, StanEventPattern, StanModule, StanOutbox } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -19,6 +21,19 @@ async function start(options = {}) {
 }
 
 describe('a harness with virtualDate', () => {
+  it('keeps the implicit conversion of a date, and restores Reflect.getMetadata() when it closes', async () => {
+    class Booking {
+      @IsDate() @Reflect.metadata('design:type', Date) startsAt!: Date;
+    }
+    const { getMetadata } = Reflect;
+    const harness = await start();
+
+    const { startsAt } = plainToInstance(Booking, { startsAt: '2040-05-01' }, { enableImplicitConversion: true });
+    expect(startsAt).toEqual(new RealDate('2040-05-01'));
+    await harness.close();
+    expect(Reflect.getMetadata).toBe(getMetadata);
+  });
+
   it.each(['client', 'outbox'])('runs a daily chain of dates once a day through the %s', async (via) => {
     const store = new MemoryEventStore();
     @Controller()
