@@ -7,7 +7,7 @@ import type { RequestOutcome } from '../../core/observe/metrics-hooks.js';
 import { isObject } from '../../core/options/rules.js';
 import { logLine } from '../log/log.js';
 import type { SafeLogger } from '../log/log.js';
-import { isInternalErrorReply, isRpcException } from '../patches/request-exceptions.js';
+import { isInternalErrorReply, unwrapException } from '../patches/request-exceptions.js';
 
 /**
  * Why a request has failed in the service.
@@ -34,7 +34,7 @@ export function isRejection({ kind }: RequestFailure): boolean {
 export function logRequestFailure(log: SafeLogger, handler: string, subject: string, failure: RequestFailure): void {
   const { kind, replacements = [] } = failure;
   if (kind !== 'internal') return;
-  const error = unwrap(failure.error);
+  const error = unwrapException(failure.error);
   const reason = [error, ...replacements].map(explain).join('; then an exception filter failed with ');
   const advice = failure.isInterceptedReply === true ? interceptorAdvice : describeOrigin(error);
   const { message, stack } = describeError(error);
@@ -86,10 +86,4 @@ function describeOrigin(error: unknown): string {
 
 function explain(error: unknown): string {
   return [describeError(error).message, ...describeCauses(error)].join('; caused by ');
-}
-
-/** The error that an `RpcException` wraps, which has the details; otherwise the exception itself. */
-function unwrap(exception: unknown): unknown {
-  const wrapped = isRpcException(exception) ? exception.getError() : undefined;
-  return isError(wrapped) ? wrapped : exception;
 }

@@ -63,6 +63,7 @@ contract('declared errors of requests', (t) => {
     ['rejects with', (error: Error) => Promise.reject(error)],
     ['returns', (error) => error],
     ['fails its observable with', (error) => throwError(() => error)],
+    ['throws an RpcException around', (error) => raise(new RpcException(error))],
   ])('give the caller an Error, and log nothing, if the handler %s one', async (_, fail) => {
     const { ask, subject, requests, logged } = await start((create) => fail(create('DECLINED', reason)));
     const error = await ask();
@@ -144,6 +145,11 @@ contract('declared errors of requests', (t) => {
 
   it.each([
     ['is that of another subject with the same code', () => other.error('card.check', 'DECLINED', reason), 'both'],
+    [
+      'is that of another subject, in an RpcException',
+      () => new RpcException(other.error('card.check', 'DECLINED', reason)),
+      'both',
+    ],
     ['comes from a handler without the contract', (create) => create('DECLINED', reason), 'caller'],
   ])('stay internal, and are logged without their data, if the error %s', async (_, getThrown, sides) => {
     const { ask, logged } = await start((create) => raise(getThrown(create)), { sides });
@@ -162,6 +168,7 @@ contract('declared errors of requests', (t) => {
   it.each([
     ['thrown', raise],
     ['in an observable', (error) => throwError(() => error)],
+    ['in an RpcException', (error) => raise(new RpcException(error))],
   ])('bypass a catch-all filter for HTTP when %s', async (_, fail) => {
     const onCatch = vi.fn();
     @Catch()
