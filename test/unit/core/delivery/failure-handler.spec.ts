@@ -89,3 +89,14 @@ it('an event stays unacked if its dead letter cannot be stored', async () => {
   await harness.lastRun().fail(failures.final);
   expect([message.acks, harness.events.map(({ type }) => type)]).toEqual([0, ['handlerError', 'deadLetterFailed']]);
 });
+
+it('final failures of other events do not make a poison event look like an outage', async () => {
+  const harness = new JetStreamHarness({ ...limited, maxDeliveries: 1, sparesOutages: true }, undefined, {
+    classifier,
+  });
+  for (const [index, error] of [failures.final, failures.final, failures.error].entries()) {
+    await harness.arrive(index + 1);
+    await harness.lastRun().fail(error);
+  }
+  expect(harness.eventsOf('handlerError').map(({ next }) => next)).toEqual(['deadLetter', 'deadLetter', 'deadLetter']);
+});
