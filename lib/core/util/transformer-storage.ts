@@ -35,5 +35,8 @@ interface TypeMetadata {
     keepDiscriminatorProperty?: boolean;
   };
   readonly reflectedType: unknown;
-  readonly typeFunction?: (options: { readonly object: Record<string, unknown>; readonly property: string | undefined }) => unknown;
+  readonly typeFunction?: (options: {
+    readonly object: Record<string, unknown>;
+    readonly property: string | undefined;
+  }) => unknown;
 }

@@ -3,6 +3,7 @@ import { Catch, UseFilters } from '@nestjs/common';
 import type { ArgumentsHost } from '@nestjs/common';
 import { BaseRpcExceptionFilter, RpcException } from '@nestjs/microservices';
 import { SpanStatusCode } from '@opentelemetry/api';
+import { Exclude } from 'class-transformer';
 import { IsString } from 'class-validator';
 import { DeclaredError, defineRequests, InvalidReplyError, payload } from 'nestjs-stan';
 import { openTelemetry } from 'nestjs-stan/opentelemetry';
@@ -122,6 +123,17 @@ contract('declared errors of requests', (t) => {
     const { ask, logged } = await start((create) => raise(create('UNCHECKED', { ids: new Set([1]) })));
     expect(await ask()).toEqual(internalError);
     expect(logged()).toHaveLength(1);
+  });
+
+  it('lack the excluded properties of an entity, as does the value of an RpcException', async () => {
+    class User {
+      id = 1;
+      @Exclude() hash = 'secret';
+    }
+    const declared = await start((create) => raise(create('UNCHECKED', new User())));
+    expect((await declared.ask()).data).toEqual({ id: 1 });
+    const undeclared = await start(() => raise(new RpcException({ code: 'TAKEN', user: new User() })));
+    expect(await undeclared.ask()).toEqual({ code: 'TAKEN', user: { id: 1 } });
   });
 
   describe('from a service without the contract', () => {

@@ -111,7 +111,7 @@ describe('data that JSON would turn into {} or null', () => {
     expect(encodeJson(value).toString()).toBe(json);
   });
 
-  it('is searched for only if the JSON contains {} or null, so other data with a schema is traversed once', () => {
+  it('is searched for only if the JSON contains {} or null', () => {
     let reads = 0;
     const counting = {
       get price() {
@@ -119,8 +119,12 @@ describe('data that JSON would turn into {} or null', () => {
         return 5;
       },
     };
-    toJsonText(counting, 'event', { hasSchema: true });
-    expect(reads).toBe(1);
+    const countReads = (note: unknown) => {
+      reads = 0;
+      toJsonText({ counting, note }, 'event');
+      return reads;
+    };
+    expect(countReads(null) - countReads('')).toBe(1);
   });
 
   it('keeps a toJSON error as the cause, and the error of a nested emit unchanged', () => {
