@@ -1,5 +1,6 @@
 // A Vitest reporter that lists the slowest files and the time of each project. For a step of .ci/run or .ci/long, it also
-// appends a line for each test to TEST_REPORT_FILE, and prints each failure as soon as its file has finished.
+// appends a line for each test and the time of each file to TEST_REPORT_FILE, and prints each failure as soon as its file
+// has finished.
 import { appendFileSync } from 'node:fs';
 
 const maxFilesShown = 8;
@@ -14,6 +15,7 @@ export default class TestReporter {
       const { state, errors, note } = test.result();
       record(state, `${file} > ${test.fullName}`, errors?.[0] ? describeError(errors[0], module) : note);
     }
+    record('took', `${Math.round(getSeconds(module))} s ${file}`);
   }
 
   onTestRunEnd(modules, unhandledErrors) {
@@ -23,11 +25,7 @@ export default class TestReporter {
         record('failed', `unhandled error in ${error.VITEST_TEST_PATH ?? 'Vitest'}`, describeUnhandled(error));
     if (modules.length === 0) return;
     const files = modules
-      .map((module) => {
-        const { setupDuration, collectDuration, duration } = module.diagnostic();
-        const seconds = (setupDuration + collectDuration + duration) / 1000;
-        return { project: module.project.name, path: module.relativeModuleId, seconds };
-      })
+      .map((module) => ({ project: module.project.name, path: module.relativeModuleId, seconds: getSeconds(module) }))
       .sort((a, b) => b.seconds - a.seconds);
     const slowest = files
       .slice(0, maxFilesShown)
@@ -39,6 +37,11 @@ export default class TestReporter {
     });
     console.log(` Slowest files\n${slowest.join('')}\n Time per suite, summed over its files\n${projects.join('')}`);
   }
+}
+
+function getSeconds(module) {
+  const { setupDuration, collectDuration, duration } = module.diagnostic();
+  return (setupDuration + collectDuration + duration) / 1000;
 }
 
 function record(state, title, detail) {

@@ -20,7 +20,7 @@ function createRepository(parts: Record<string, string>) {
   const run = (...args: string[]) => {
     const { status, stdout } = spawnSync('bash', ['.ci/long', ...args], { cwd, env, encoding: 'utf8' });
     const listParts = (step: string) => stdout.match(new RegExp(`(?<=^=== )\\w+(?=\\.${step})`, 'gm')) ?? [];
-    return { status, ran: listParts('tests'), built: listParts('build'), total: stdout.split('\n').at(-2) };
+    return { status, stdout, ran: listParts('tests'), built: listParts('build'), total: stdout.split('\n').at(-2) };
   };
   return { run };
 }
@@ -46,6 +46,14 @@ describe.skipIf(process.platform !== 'linux')('.ci/long (needs Linux)', () => {
     });
     expect(run('all')).toMatchObject({ status: 1, total: '3 passed, 1 failed, 2 skipped' });
     expect(run('some')).toMatchObject({ status: 0 });
+  });
+
+  it('ends with the time of each step and the ten slowest files of all steps', () => {
+    const reportTimes = (seconds: string) => `1 bash -c 'printf "took %s s file\\n" ${seconds} >>"$TEST_REPORT_FILE"'`;
+    const { run } = createRepository({ odd: reportTimes('1 3 5 7 9 11'), even: reportTimes('2 4 6 8 10 12') });
+    const summary = run().stdout.split('=== summary')[1]!;
+    expect(summary.match(/(?<=^--- ok +\d+ s +)\w+(?=\.tests)/gm)).toEqual(['even', 'odd']);
+    expect(summary.match(/(?<=^took )\d+/gm)!.map(Number)).toEqual([12, 11, 10, 9, 8, 7, 6, 5, 4, 3]);
   });
 
   it('rejects an unknown part', () => {
