@@ -45,7 +45,7 @@ export class OrdersService {
       if (request.price !== undefined && request.price !== price) {
         throw new ConflictException(
           `orders has the price ${price.toFixed(2)} for this ticket, not ${request.price.toFixed(2)}: ` +
-            'the price has just changed; try again in a moment',
+            'the price has changed; order again when both services agree on it',
         );
       }
       const turn = await this.tickets.nextTurn(transaction, ticketId);
@@ -124,7 +124,7 @@ export class OrdersService {
   private async assertPriceConfirmed(transaction: Queryable, { id, ticketId, price }: Order): Promise<void> {
     const ticket = await this.tickets.find(transaction, ticketId);
     if (ticket?.orderId !== id)
-      throw new ConflictException(`the reservation of order ${id} is not confirmed yet; try again in a moment`);
+      throw new ConflictException(`the reservation of order ${id} is not confirmed yet; pay again when it is`);
     if (ticket.price !== price) {
       throw new ConflictException(
         `the ticket costs ${ticket.price.toFixed(2)}, not ${price.toFixed(2)}; cancel order ${id} and order again`,

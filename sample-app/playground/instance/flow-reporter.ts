@@ -7,11 +7,9 @@ import type { StanContext } from 'nestjs-stan';
 import type { Observable } from 'rxjs';
 import { defer, mergeMap, tap } from 'rxjs';
 import type { ShopEvents, Subject } from '../../shared/shop-events.js';
-import type { FlowEntry } from './service-messages.js';
+import { positionHeader } from './service-messages.js';
+import type { FlowEntry, Position } from './service-messages.js';
 import type { SupervisorLink } from './supervisor-link.js';
-
-/** Carries an event's ticket and version to whichever instance publishes it, since the relay sees only bytes. */
-const positionHeader = 'shop-position';
 
 /** Reports to the page what happens to the events of an instance, and injects the faults that the page asks for. */
 export class FlowReporter implements NestInterceptor {
@@ -97,8 +95,6 @@ export class FlowReporter implements NestInterceptor {
     this.supervisor.send({ type: 'flow', entry: { ...entry, instance: this.instance, at: Date.now() } });
   }
 }
-
-type Position = Pick<FlowEntry, 'id' | 'version'>;
 
 /** The ticket that an event is about, and the event's number among those of that ticket. */
 function getPosition(event: ShopEvents[Subject]): Position {

@@ -24,6 +24,11 @@ export interface FlowEntry {
   readonly at: number;
 }
 
+export type Position = Pick<FlowEntry, 'id' | 'version'>;
+
+/** Carries an event's `Position`, as JSON, to the relay and into a dead letter, which have its payload only as bytes. */
+export const positionHeader = 'shop-position';
+
 /** The faults injected into one instance. */
 export interface Faults {
   /** Every event waits this long before it is handled. Unit: milliseconds; 0 is off. */

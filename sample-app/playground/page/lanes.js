@@ -37,6 +37,10 @@ export function clearLanes() {
   for (const note of document.querySelectorAll('[data-quiet]')) note.hidden = false;
 }
 
+export function removeTraceLinks(traceId) {
+  for (const link of document.querySelectorAll(`[data-trace="${traceId}"]`)) link.remove();
+}
+
 export function drawTotals(totals) {
   document.getElementById('totals').replaceChildren(
     ...Object.entries(labels).map(([outcome, label]) => {
@@ -112,9 +116,9 @@ function newLine(key, { at, subject, sequence, id, version, reason }) {
 
 /** Links to everything in the trace of an event. A parked event has no trace before its handler runs. */
 function addTraceLink(what, { traceId }) {
-  if (!traceId || what.querySelector('.trace')) return;
+  if (!traceId || what.querySelector('[data-trace]')) return;
   const link = document.createElement('a');
-  link.className = 'trace';
+  link.dataset.trace = traceId;
   link.href = `trace.html?id=${encodeURIComponent(traceId)}`;
   link.target = '_blank';
   link.title = `trace ${traceId}`;

@@ -1,13 +1,15 @@
 /* global document, EventSource */
 import { act, ignoreMovedButton } from './actions.js';
 import { createTicket, read } from './api.js';
-import { addEntry, clearLanes, drawInstances, drawTitles, drawTotals } from './lanes.js';
-import { closeProblem, closeProblemIfOutdated, showProblem } from './problem.js';
+import { refreshDeadLetters } from './dead-letters.js';
+import { addEntry, clearLanes, drawInstances, drawTitles, drawTotals, removeTraceLinks } from './lanes.js';
+import { closeProblem, getProblem, showProblem } from './problem.js';
 import { onRefresh, refresh } from './shop.js';
 import { drawCountdowns, drawTables, showNewest } from './tables.js';
 import { applyTheme, toggleTheme } from './theme.js';
 
 const brokerNames = { stan: 'NATS Streaming', jetstream: 'JetStream' };
+const connectionLost = 'The shop is not responding: is npm start still running?';
 const examples = [
   ['Concert in the park', 20],
   ['Opera, balcony', 85],
@@ -19,7 +21,7 @@ function follow() {
   stream.onopen = () => {
     clearLanes();
     showConnection('live');
-    closeProblem();
+    if (getProblem() === connectionLost) closeProblem();
     void showSurroundings();
     void refresh();
   };
@@ -27,13 +29,15 @@ function follow() {
     // Each failed reconnect is an error too, and must not reopen a closed bar.
     if (document.body.dataset.connection === 'lost') return;
     showConnection('lost');
-    showProblem('The shop is not responding: is npm start still running?');
+    if (!getProblem()) showProblem(connectionLost);
   };
   stream.addEventListener('instances', ({ data }) => {
     drawInstances(JSON.parse(data));
     void refresh();
   });
   stream.addEventListener('totals', ({ data }) => drawTotals(JSON.parse(data)));
+  stream.addEventListener('dead-letters', refreshDeadLetters);
+  stream.addEventListener('trace-expired', ({ data }) => removeTraceLinks(data));
   stream.addEventListener('flow', ({ data }) => {
     addEntry(JSON.parse(data));
     void refresh();
@@ -63,7 +67,12 @@ async function showLag() {
   const parts = Object.entries(lag).map(([service, count]) => `${service} ${count}`);
   place.textContent = `Events still to be handled: ${parts.join(', ')}.`;
   place.hidden = parts.length === 0;
-  setTimeout(showLag, 2000);
+}
+
+/** Repeats a read of something that no event announces. */
+async function poll(update) {
+  await update();
+  setTimeout(poll, 2000, update);
 }
 
 function drawTheme() {
@@ -77,10 +86,14 @@ document.getElementById('new-ticket').addEventListener('submit', (event) => {
   const { title, price, create } = event.target.elements;
   const name = title.value.trim();
   const what = name ? `create “${name}”` : 'create a ticket';
-  void act(create, { what, service: 'tickets', readCause: () => [title.value, price.value] }, async () => {
-    await createTicket(name, Number(price.value));
+  void act(create, { what, service: 'tickets' }, async () => {
+    // The next title can be typed while the request runs.
     title.value = '';
     title.focus();
+    await createTicket(name, Number(price.value)).catch((error) => {
+      title.value ||= name;
+      throw error;
+    });
     void showNewest('tickets');
   });
 });
@@ -100,11 +113,11 @@ document.getElementById('theme').addEventListener('click', () => {
 onRefresh(() => {
   drawTables();
   drawTitles();
-  closeProblemIfOutdated();
 });
 
 drawTheme();
-void showLag();
+void poll(showLag);
+void poll(refreshDeadLetters);
 follow();
 // While the event bus is down, no event announces a change.
 setInterval(refresh, 2000);

@@ -1,22 +1,20 @@
 /* global document */
 
 const bar = document.getElementById('problem');
-let cause;
+const message = bar.querySelector('[data-message]');
 
-/** `readCause` returns the state that the problem depends on: the bar closes when that state changes. */
-export function showProblem(text, readCause) {
-  bar.querySelector('[role="alert"]').textContent = text;
+export function showProblem(text) {
+  message.textContent = text;
   bar.hidden = false;
-  cause = readCause && { read: readCause, state: JSON.stringify(readCause()) };
 }
 
 export function closeProblem() {
   bar.hidden = true;
-  cause = undefined;
 }
 
-export function closeProblemIfOutdated() {
-  if (cause && JSON.stringify(cause.read()) !== cause.state) closeProblem();
+/** The text in the bar; `undefined` while it is closed. */
+export function getProblem() {
+  return bar.hidden ? undefined : message.textContent;
 }
 
 bar.querySelector('button').addEventListener('click', closeProblem);

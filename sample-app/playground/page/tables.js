@@ -1,6 +1,7 @@
 /* global document */
 import { act, isBusy, setAvailable } from './actions.js';
 import { ask } from './api.js';
+import { linkToDeadLetter } from './dead-letters.js';
 import { cloneTemplate, drawList } from './lists.js';
 import { getTicketState, nameOf, refresh, shop } from './shop.js';
 
@@ -52,16 +53,8 @@ function drawSales(latest) {
 
 function newTicketRow({ id, price }) {
   const row = cloneTemplate('ticket-row');
-  const field = row.querySelector('input');
-  field.value = String(Math.round(price + 5));
-  row.querySelector('.reprice').addEventListener('submit', (event) => {
-    event.preventDefault();
-    const newPrice = Number(field.value);
-    void act(row.querySelector('[data-reprice]'), describeAction('reprice', id, 'tickets'), async () => {
-      await ask('PATCH', `tickets/${id}`, { price: newPrice });
-      field.value = String(addMoney(newPrice, 5));
-    });
-  });
+  linkToDeadLetter(row.querySelector('[data-dead-letter]'), id);
+  setUpReprice(row.querySelector('.reprice'), id, price);
   row.querySelector('[data-burst]').addEventListener('click', ({ target }) => {
     void act(target, describeAction('reprice', id, 'tickets'), () => burst(id));
   });
@@ -69,6 +62,31 @@ function newTicketRow({ id, price }) {
     void act(target, describeAction('order', id, 'orders'), () => placeOrder(getTicketState(id).ticket));
   });
   return row;
+}
+
+/** After each change the field suggests a higher price, so that quick clicks make a series of events. */
+function setUpReprice(form, id, price) {
+  const field = form.elements.price;
+  const button = form.querySelector('[data-reprice]');
+  let isTyped = false;
+  let isRepeatable = true;
+  field.value = String(Math.round(price + 5));
+  field.addEventListener('input', () => (isTyped = true));
+  // The second half of a double click must not replace a typed price with the next suggestion.
+  button.addEventListener('click', (event) => {
+    if (event.detail < 2) isRepeatable = !isTyped;
+    else if (!isRepeatable) event.preventDefault();
+  });
+  form.addEventListener('submit', (event) => {
+    event.preventDefault();
+    const sent = field.value;
+    void act(button, describeAction('reprice', id, 'tickets'), async () => {
+      await ask('PATCH', `tickets/${id}`, { price: Number(sent) });
+      if (field.value !== sent) return;
+      field.value = String(addMoney(Number(sent), 5));
+      isTyped = false;
+    });
+  });
 }
 
 function fillTicket(row, ticket) {
@@ -114,23 +132,33 @@ function fillOrder(row, order) {
   const isPayable = isOpen && order.payment === 'unpaid';
   mark(row, 'status', order.payment === 'expired' || (isOpen && !isPayable) ? order.payment : order.status);
   row.dataset.expiresAt = (isPayable && order.expiresAt) || '';
-  for (const button of row.querySelectorAll('button')) button.hidden = !isPayable;
+  for (const button of row.querySelectorAll('button')) {
+    setAvailable(button, isPayable);
+    button.hidden = !isPayable;
+  }
 }
 
 function describeAction(verb, ticketId, service) {
-  return { what: `${verb} “${nameOf(ticketId)}”`, service, readCause: () => getTicketState(ticketId) };
+  return { what: `${verb} “${nameOf(ticketId)}”`, service, ticketId };
 }
 
 async function placeOrder({ id, price }) {
   const payWithinSeconds = Number(document.getElementById('pay-within').value);
-  await ask('POST', 'orders', { ticketId: id, price, payWithinSeconds });
+  const order = await ask('POST', 'orders', { ticketId: id, price, payWithinSeconds });
   await showNewest('orders');
+  // The row rather than Pay, which a repeated Enter would press.
+  const row = document.querySelector(`#orders [data-id="${order.id}"]`);
+  if (document.activeElement === document.body) row?.focus({ preventScroll: true });
 }
 
 /** Twenty changes in a row: with several instances of `orders`, some events overtake others. */
 async function burst(id) {
   const { price } = await ask('GET', `tickets/${id}`);
-  for (let step = 1; step <= 20; step += 1) await ask('PATCH', `tickets/${id}`, { price: addMoney(price, step) });
+  for (let stored = 0; stored < 20; stored += 1) {
+    await ask('PATCH', `tickets/${id}`, { price: addMoney(price, stored + 1) }).catch((cause) => {
+      throw new Error(`stopped after storing ${stored} of 20 prices: ${cause.message}`, { cause });
+    });
+  }
 }
 
 /** Rounds to cents, since 12.99 + 5 is 17.990000000000002. */

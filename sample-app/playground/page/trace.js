@@ -12,19 +12,24 @@ const clock = new Intl.DateTimeFormat('en-GB', {
   timeZoneName: 'short',
 });
 
-const id = new URLSearchParams(location.search).get('id') ?? '';
+const id = new URLSearchParams(location.search).get('id');
 applyTheme();
 document.getElementById('trace-id').textContent = id;
-const entries = await ask('GET', `traces/${encodeURIComponent(id)}`).catch((error) => {
+const entries = await readTrace().catch((error) => {
   showProblem(`Could not load the trace: ${error.message}`);
   return [];
 });
 document.querySelector('.panel').hidden = entries.length === 0;
 for (const entry of entries) addRow(entry);
 
-function addRow({ at, instance, subject, version, outcome }) {
+async function readTrace() {
+  if (!id) throw new Error('the address has no trace id. In the shop, follow the link beside an event.');
+  return ask('GET', `traces/${encodeURIComponent(id)}`);
+}
+
+function addRow({ at, instance, subject, version, outcome, reason }) {
   const row = document.getElementById('entries').insertRow();
   row.dataset.outcome = `${instance} ${outcome}`;
   for (const text of [clock.format(at), instance, subject, `v${version}`]) row.insertCell().textContent = text;
-  row.insertCell().append(createBadge(outcome));
+  row.insertCell().append(createBadge(outcome), reason ? ` ${reason}` : '');
 }

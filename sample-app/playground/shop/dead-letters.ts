@@ -5,6 +5,8 @@ import { jetstream } from 'nestjs-stan/jetstream';
 import { services } from '../../service/service-environment.js';
 import type { ServiceName } from '../../service/service-environment.js';
 import { readDriver } from '../../service/variables.js';
+import { positionHeader } from '../instance/service-messages.js';
+import type { Position } from '../instance/service-messages.js';
 import type { BusPart } from './shop.js';
 
 /** What the page shows of a dead letter. */
@@ -13,6 +15,8 @@ export interface DeadLetterView {
   /** Its sequence on the service's dead-letter subject. */
   readonly sequence: number;
   readonly event: string;
+  /** Unknown if the event was published outside the playground. */
+  readonly ticketId: string | undefined;
   readonly handler: string;
   readonly cause: string;
 }
@@ -48,13 +52,19 @@ export class DeadLetters implements OnApplicationShutdown {
 
   private async read(service: ServiceName): Promise<DeadLetterView[]> {
     const { items } = await this.admin.deadLetters.list({ queue: toQueue(service), limit: 200 });
-    return items.toReversed().map(({ sequence, subject, eventSequence, handler, error }) => ({
-      service,
-      sequence,
-      event: `${subject} #${eventSequence}`,
-      handler,
-      cause: error.cause ?? error.message,
-    }));
+    const views: DeadLetterView[] = [];
+    for (const { queue, sequence, subject, eventSequence, handler, error } of items.toReversed()) {
+      const position = (await this.admin.deadLetters.entry({ queue, sequence })).headers[positionHeader];
+      views.push({
+        service,
+        sequence,
+        event: `${subject} #${eventSequence}`,
+        ticketId: position && (JSON.parse(position) as Position).id,
+        handler,
+        cause: error.cause ?? error.message,
+      });
+    }
+    return views;
   }
 }
 

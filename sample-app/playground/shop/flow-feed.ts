@@ -23,6 +23,7 @@ export class FlowFeed {
     redelivered: 0,
   };
   private readonly flow = new Subject<FlowEntry>();
+  private readonly expiredTraces = new Subject<string>();
   private readonly changes = new Subject<void>();
 
   constructor(private readonly instances: Instances) {
@@ -41,7 +42,8 @@ export class FlowFeed {
     ).pipe(map((entry) => ({ type: 'flow', data: entry })));
     const totals = merge(of(undefined), this.flow).pipe(map(() => ({ type: 'totals', data: { ...this.totals } })));
     const deadLetters = fromEvent(this.instances, 'deadLettered').pipe(map(() => ({ type: 'dead-letters', data: {} })));
-    return merge(states, entries, totals, deadLetters);
+    const expired = this.expiredTraces.pipe(map((traceId) => ({ type: 'trace-expired', data: traceId })));
+    return merge(states, entries, totals, deadLetters, expired);
   }
 
   /** The last entries of one trace, in the order in which they came. */
@@ -53,7 +55,9 @@ export class FlowFeed {
     this.totals[entry.outcome] += 1;
     if (entry.redeliveries) this.totals.redelivered += 1;
     this.entries.push(entry);
-    if (this.entries.length > remembered) this.entries.shift();
     this.flow.next(entry);
+    if (this.entries.length <= remembered) return;
+    const traceId = this.entries.shift()?.traceId;
+    if (traceId !== undefined && this.ofTrace(traceId).length === 0) this.expiredTraces.next(traceId);
   }
 }

@@ -76,7 +76,7 @@ export class PageController {
     return this.instances.views();
   }
 
-  /** The last events, and then each as it happens: `flow`, `totals`, `instances` and `dead-letters`. */
+  /** The last events, and then each as it happens: `flow`, `totals`, `instances`, `dead-letters` and `trace-expired`. */
   @Sse('flow')
   flow(): Observable<MessageEvent> {
     return this.feed.open();

@@ -1,8 +1,8 @@
 // @module-tag slow
 import { randomUUID } from 'node:crypto';
-import { StanBroker } from 'nestjs-stan/broker';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { brokers } from '../../support/brokers.js';
 import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { eventually } from '../../support/wait.js';
@@ -147,15 +147,28 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     expect(await page.locator('#old-orders').isVisible()).toBe(false);
   });
 
-  it('shows a new ticket while the broker is down', async () => {
-    const broker = await StanBroker.start({ port: 0, clusterId: 'test-cluster' });
-    cleanUpAfterTest(() => broker.close());
-    const page = await openPageOf(browser, await startShopProcess([], { NATS_URL: broker.url }));
+  it('accepts tickets and orders while the broker is down, and completes the sale when it is back', async () => {
+    const broker = await brokers[0]!.start({ clock: 'real', persistent: true });
+    const env = { NATS_URL: broker.url, NATS_CLUSTER_ID: broker.clusterId };
+    const page = await openPageOf(browser, await startShopProcess([], env));
     await shows(page.locator('#surroundings'), /from NATS_URL/);
     expect(await page.locator('#fresh').isVisible()).toBe(false);
-    await broker.close();
+    await page.getByLabel('New orders expire after').selectOption('15 minutes');
+    await create(page, 'Reading', 8);
+    const ticket = page.locator('#tickets tbody tr', { hasText: 'Reading' });
+    await shows(ticket, /v0.*v0/);
+
+    await broker.kill();
     await create(page, 'Lecture', 5);
     await shows(page.locator('#tickets'), /Lecture.*not there yet/);
+    await ticket.getByRole('button', { name: 'Order' }).click();
+    await shows(page.locator('#orders'), /Reading.*created/);
+    await shows(ticket, /free.*v0.*v0/);
+
+    await broker.restart({ state: 'kept' });
+    await shows(page.locator('#tickets'), /Lecture free 5\.00 v0 5\.00 v0.*Reading reserved 8\.00 v1 8\.00 v1/);
+    await page.getByRole('button', { name: 'Pay' }).click();
+    await shows(page.locator('#sales'), /8\.00 from 1 payment$/);
   });
 
   it('rejects null, a fraction of a cent, and an id that belongs to other data, with the cause', async () => {
@@ -193,10 +206,12 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     }
   });
 
-  it('says that the shop starts empty, and that an old trace has expired', async () => {
+  it('says that the shop starts empty, and why a trace with an old id or without one cannot be shown', async () => {
     const page = await openPageOf(browser, shop);
     await page.locator('#fresh').waitFor();
     await page.goto(`${shop.url}/trace.html?id=${'1'.repeat(32)}`);
     await shows(page.getByRole('alert'), /this trace has expired/);
+    await page.goto(`${shop.url}/trace.html`);
+    await shows(page.getByRole('alert'), /has no trace id/);
   });
 });
