@@ -1,7 +1,7 @@
 // @module-tag slow
 import { MikroORM } from '@mikro-orm/postgresql';
 import { Test } from '@nestjs/testing';
-import { ClientStan, StanModule, StanOutbox } from 'nestjs-stan';
+import { ClientStan, StanError, StanModule, StanOutbox } from 'nestjs-stan';
 import type { StanEventStore } from 'nestjs-stan';
 import { fromMikroOrm, fromTransactionHost, fromTypeOrm, PostgresEventStore } from 'nestjs-stan/postgres';
 import { MemoryEventStore } from 'nestjs-stan/testing';
@@ -13,7 +13,7 @@ import { listMongoDatabases, listPostgresDatabases } from '../support/habits/dat
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { createLibraries } from '../support/postgres/adapters.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
-import { latch } from '../support/wait.js';
+import { latch, nextTurn } from '../support/wait.js';
 
 const libraries = createLibraries(cleanUpAfterTest);
 const [valid, invalid] = ['order.changed', 'not a subject'];
@@ -61,6 +61,53 @@ describe('a transaction in memory', () => {
       await Promise.all(subjects.map((subject) => outbox.add(tx, subject, {}))).catch(() => undefined);
     });
     expect(await outbox.stats()).toMatchObject({ waiting: 1 });
+  });
+
+  describe.each([
+    ['add()', (outbox, tx) => outbox.add(tx, valid, { total: NaN })],
+    ['addMany()', (outbox, tx) => outbox.addMany(tx, {})],
+    ['cancel()', (outbox, tx) => outbox.cancel(tx, invalid, 'a')],
+  ])('with an invalid %s', (_, call) => {
+    async function countCommitted(use: (result: Promise<unknown>) => unknown) {
+      const store = new MemoryEventStore();
+      const outbox = await openOutbox(store);
+      const work = async (tx) => {
+        await outbox.add(tx, valid, {});
+        await use(call(outbox, tx));
+      };
+      const error = await store.transaction(work).catch((thrown: unknown) => thrown);
+      return { error, count: (await outbox.stats()).waiting };
+    }
+
+    it.each([
+      ['returns at once', () => undefined],
+      ['continues until after the failure', () => nextTurn()],
+    ])('rolls back if its work ignores the call and %s', async (_name, use) => {
+      expect(await countCommitted(use)).toEqual({ error: expect.any(StanError), count: 0 });
+    });
+
+    it.each([
+      ['at once', (result) => result.catch(() => undefined)],
+      [
+        'after the failure',
+        (result) =>
+          nextTurn()
+            .then(() => result)
+            .catch(() => undefined),
+      ],
+    ])('commits if its work catches the error %s', async (_name, use) => {
+      expect(await countCommitted(use)).toEqual({ error: undefined, count: 1 });
+    });
+  });
+
+  it('rolls back if an ignored call has failed behind one whose error is caught', async () => {
+    const store = new MemoryEventStore();
+    const outbox = await openOutbox(store);
+    const work = async (tx) => {
+      const [first] = [invalid, valid].map((subject) => outbox.add(tx, subject, {}));
+      await first.catch(() => undefined);
+    };
+    await expect(store.transaction(work)).rejects.toMatchObject(invalidSubject);
   });
 
   it("reports an unawaited call's error as that of the handler, not of the store", async () => {

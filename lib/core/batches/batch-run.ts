@@ -5,6 +5,7 @@ import type { ResolvedSubscriptionOptions } from '../options/subscription.js';
 import type { ProblemRegistry } from '../reports/problems.js';
 import type { Clock } from '../util/clock.js';
 import { hideInternals } from '../util/hide-internals.js';
+import type { WatchedPromise } from '../util/watched-promise.js';
 import type { InboxRecord, InboxTarget } from './batch-inbox.js';
 
 /**
@@ -30,7 +31,7 @@ export class BatchRun {
   private hasReturned = false;
   private pendingAdds = 0;
   /** The calls that have failed before the handler returned. */
-  private readonly failedAdds: { readonly added: AddPromise; readonly error: unknown }[] = [];
+  private readonly failedAdds: { readonly added: WatchedPromise; readonly error: unknown }[] = [];
   /** Set while the handler has returned, and its run waits for `pendingAdds`. */
   private wait: AddWait | undefined;
 
@@ -50,7 +51,7 @@ export class BatchRun {
   }
 
   /** Returns whether the run reports the error, in case the handler does not await `added`. */
-  addFailed(added: AddPromise, error: unknown): boolean {
+  addFailed(added: WatchedPromise, error: unknown): boolean {
     if (this.wait !== undefined) this.wait.failure ??= { error };
     else if (this.acksOnReturn && !this.hasReturned && this.delivery.isHandlerRunning === true)
       this.failedAdds.push({ added, error });
@@ -130,36 +131,6 @@ export class BatchRun {
     this.wait = undefined;
     if (wait.failure === undefined) wait.resolve();
     else wait.reject(wait.failure.error);
-  }
-}
-
-/** The result of `add()`. Unlike for a plain promise, `await` calls the `then()` of a subclass. */
-export class AddPromise<T = void> extends Promise<T> {
-  /** Whether the handler has awaited or caught it, or a promise that passes its error on. */
-  isHandled = false;
-  private origin: { isHandled: boolean } = this;
-
-  static override get [Symbol.species](): PromiseConstructor {
-    return Promise;
-  }
-
-  override then<Fulfilled = T, Rejected = never>(
-    onFulfilled?: ((value: T) => Fulfilled | PromiseLike<Fulfilled>) | null,
-    onRejected?: ((error: unknown) => Rejected | PromiseLike<Rejected>) | null,
-  ): Promise<Fulfilled | Rejected> {
-    if (typeof onRejected !== 'function') return this.follow(super.then(onFulfilled));
-    this.origin.isHandled = true;
-    return super.then(onFulfilled, onRejected);
-  }
-
-  override finally(onFinally?: (() => void) | null): Promise<T> {
-    return this.follow(super.then().finally(onFinally));
-  }
-
-  private follow<Result>(derived: Promise<Result>): Promise<Result> {
-    const next = new AddPromise<Result>((resolve) => resolve(derived));
-    next.origin = this.origin;
-    return next;
   }
 }
 

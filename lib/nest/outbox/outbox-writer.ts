@@ -62,7 +62,9 @@ export class OutboxWriter {
   /** Runs a read that sees what the earlier calls have written. */
   read<T>(subject: string, read: (within: { readonly tx: unknown }) => Promise<T>): Promise<T> {
     const { host, tx } = this;
-    return this.inCallOrder(() => host.prepareInTransaction(tx, subject).then(() => read({ tx })));
+    return trackOutboxCall(tx, () =>
+      this.inCallOrder(() => host.prepareInTransaction(tx, subject).then(() => read({ tx }))),
+    );
   }
 
   /**
@@ -82,7 +84,6 @@ export class OutboxWriter {
     };
     call.then(forget, forget);
     lastCalls.set(identity, { call, queue: this.queue });
-    trackOutboxCall(this.tx, call, this.queue);
     return call;
   }
 

@@ -7,7 +7,8 @@ describe('the wait for unawaited outbox calls', () => {
   async function start(...finishAtMs: number[]) {
     const clock = new FakeClock();
     const work = async (tx: object) => {
-      for (const ms of finishAtMs) trackOutboxCall(tx, new Promise<void>((resolve) => clock.after(ms, resolve)), {});
+      for (const ms of finishAtMs)
+        void trackOutboxCall(tx, () => new Promise<void>((resolve) => clock.after(ms, resolve)));
       return 'result';
     };
     const waiting = withOutboxCalls({}, work, clock);
