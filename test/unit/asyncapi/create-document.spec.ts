@@ -509,6 +509,21 @@ describe('changes between two documents', () => {
       expect(findBreakingChanges(document, newer)).toMatchObject([{ subject: 'orders', path: 'price' }]);
     });
 
+    const withPayload = (payload: object, schemas = {}) =>
+      documentWith({ components: { messages: { placed: { payload, 'x-schema-version': 2 } }, schemas } });
+
+    it('may gain its version field in each branch of a union, behind references', () => {
+      const branch = { type: 'object', properties: { v: { const: 2 } }, required: ['v'] };
+      const newer = withPayload({ anyOf: [{ $ref: '#/components/schemas/branch' }] }, { branch });
+      expect(findBreakingChanges(withPayload({ type: 'object' }), newer)).toEqual([]);
+    });
+
+    it('reports a new required property although a nested one of its name looks like the version field', () => {
+      const properties = { box: { type: 'object', properties: { size: { const: 2 } } } };
+      const [older, newer] = [[], ['size']].map((required) => withPayload({ type: 'object', properties, required }));
+      expect(findBreakingChanges(older, newer)).toMatchObject([{ path: 'size', reason: 'is now required' }]);
+    });
+
     it('is rejected if it refers to another file', () => {
       const document = documentWith({ channels: { orders: { $ref: 'channels.yaml#/orders' } } });
       expect(() => findBreakingChanges(document, document)).toThrow(/another file: bundle the document into one first/);
