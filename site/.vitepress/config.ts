@@ -38,6 +38,9 @@ const sidebar = [
     '/consistency/outbox': 'Transactional outbox',
     '/consistency/ordering': 'Ordering',
     '/consistency/batches': 'Batches',
+    '/consistency/prisma': 'Prisma',
+    '/consistency/drizzle': 'Drizzle',
+    '/consistency/mikro-orm': 'MikroORM',
     '/consistency/mongodb': 'MongoDB',
   }),
   group('Recipes', {

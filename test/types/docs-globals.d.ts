@@ -12,7 +12,8 @@ declare global {
   const TicketsModule: Type;
   const MailModule: Type;
   const WebhooksModule: Type;
-  const PrismaService: Type;
+  const PrismaModule: Type;
+  class PrismaService extends PrismaClient {}
   const harness: StanTestHarness;
   class Database {
     isDown: boolean;

@@ -10,17 +10,18 @@ import { StanTestHarness } from 'nestjs-stan/testing';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { listenerFor } from '../../support/contract.js';
 import { describeWithMongo, useMongo } from '../../support/mongodb/use-mongodb.js';
+import { applyChecklist, createProblemLog } from '../../unit/docs/examples.js';
 import { root, writePageFiles } from './page-files.js';
 
 const page = await readFile(join(root, 'docs/consistency/mongodb.md'), 'utf8');
-const folder = await writePageFiles('mongodb-page', page);
+const folder = await writePageFiles('mongodb-page', applyChecklist(page));
 
 // Its test uses the globals of Jest.
 const servicePage = (await readFile(join(root, 'docs/recipes/mongoose-service.md'), 'utf8')).replace(
   '// orders.spec.ts\n',
   "$&import { afterEach, beforeEach, expect, it } from 'vitest';\n",
 );
-const serviceFolder = await writePageFiles('mongoose-service', servicePage);
+const serviceFolder = await writePageFiles('mongoose-service', applyChecklist(servicePage));
 
 describeWithMongo('the pages on MongoDB', () => {
   const mongo = useMongo();
@@ -62,6 +63,19 @@ describeWithMongo('the pages on MongoDB', () => {
     ['mongodb.md', folder],
     ['mongoose-service.md', serviceFolder],
   ])('the module in %s', ([, files]) => {
+    it("starts without a warning, with the checklist's values", async () => {
+      vi.stubEnv('MONGO_URI', `${mongo.server.url}${mongo.database()}`);
+      cleanUpAfterTest(() => void vi.unstubAllEnvs());
+      const { AppModule } = await import(join(files, 'app.module.ts'));
+      const { problems, logger } = createProblemLog();
+      const harness = await StanTestHarness.start({ module: AppModule, timeoutMs: 30_000, logger });
+      cleanUpAfterTest(() => harness.close());
+      const { id } = await harness.get(getModelToken('Order')).create({ price: 100, paid: 0 });
+      await harness.emit('payment:received', { orderId: id, amount: 20 }, { id });
+      await harness.handled('payment:received');
+      expect(problems).toEqual([]);
+    });
+
     it.for([['10'], [null], [undefined], [4.1]])(
       'dead-letters a payment of %j, and books the corrected event',
       async ([amount]) => {

@@ -2,16 +2,36 @@ import { PrismaPg } from '@prisma/adapter-pg';
 import { getPrismaClient } from '@prisma/client/runtime/client';
 
 /**
- * The output of `prisma generate` 7.10 for a schema without models, reduced to what raw statements need. The client and
+ * The output of `prisma generate` 7.10 for a schema with one model, reduced to what the tests need. The client and
  * its query compiler are the real ones. Generating it would download an engine.
  */
-const PrismaClient = getPrismaClient({
+export const PrismaClient = getPrismaClient({
   previewFeatures: [],
   clientVersion: '7.10.1',
   engineVersion: 'd1b3f377ca835d73fd50954a5e22128b9ebdd6b8',
   activeProvider: 'postgresql',
-  inlineSchema: 'datasource db {\n  provider = "postgresql"\n}\n',
-  runtimeDataModel: { models: {}, enums: {}, types: {} },
+  inlineSchema: `
+    datasource db {
+      provider = "postgresql"
+    }
+    model Payment {
+      orderId String @id
+      amount  Int
+      @@map("payments")
+    }`,
+  runtimeDataModel: {
+    models: {
+      Payment: {
+        dbName: 'payments',
+        fields: [
+          { name: 'orderId', kind: 'scalar', type: 'String' },
+          { name: 'amount', kind: 'scalar', type: 'Int' },
+        ],
+      },
+    },
+    enums: {},
+    types: {},
+  },
   parameterizationSchema: { strings: [], graph: 'AAAA' },
   compilerWasm: {
     getRuntime: () => import('@prisma/client/runtime/query_compiler_fast_bg.postgresql.mjs'),

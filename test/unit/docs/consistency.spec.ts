@@ -1,11 +1,15 @@
 // @module-tag slow
+import { EntityManager, MikroORM } from '@mikro-orm/core';
 import pg from 'pg';
+import { DataSource } from 'typeorm';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { usePostgres } from '../../support/postgres/use-postgres.js';
 import { latch } from '../../support/wait.js';
 import {
+  applyChecklist,
+  createProblemLog,
   createService,
   describePages,
   importCode,
@@ -13,6 +17,7 @@ import {
   itEscapesIds,
   itRejects,
   mockFetch,
+  readChecklist,
   startModule,
 } from './examples.js';
 
@@ -22,14 +27,11 @@ const query = async (sql) => (await pool.query(sql)).rows;
 
 // The examples have fixed table names, so they get a database of their own.
 beforeAll(async () => {
-  const database = postgres.schema();
-  await postgres.pool.query(`CREATE DATABASE ${database}`);
-  const url = Object.assign(new URL(postgres.url), { pathname: database }).href;
-  vi.stubEnv('DATABASE_URL', url);
-  pool = new pg.Pool({ connectionString: url });
+  pool = new pg.Pool({ connectionString: await useNewDatabase() });
   await query(`
     CREATE TABLE orders (id text PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, paid int DEFAULT 0);
     CREATE TABLE ticket_copies (id text PRIMARY KEY, price int NOT NULL);
+    CREATE TABLE payments ("orderId" text NOT NULL, amount int NOT NULL);
     CREATE TABLE views (page text NOT NULL);
   `);
 });
@@ -37,6 +39,31 @@ afterAll(async () => {
   vi.unstubAllEnvs();
   await pool?.end();
 });
+
+async function useNewDatabase() {
+  const database = postgres.schema();
+  await postgres.pool.query(`CREATE DATABASE ${database}`);
+  await postgres.pool.query(`ALTER DATABASE ${database} SET ${readChecklist('idle_in_transaction')}`);
+  const url = Object.assign(new URL(postgres.url), { pathname: database }).href;
+  vi.stubEnv('DATABASE_URL', url);
+  return url;
+}
+
+/** Expects that an example, with the checklist's values, books a duplicate payment once and logs no warning. */
+async function expectOneBooking(module, orderId) {
+  const { problems, logger } = createProblemLog();
+  // STAN, since JetStream would drop the copy itself.
+  const harness = await startModule(module, { broker: undefined, logger });
+  for (const times of [1, 2]) {
+    await harness.emit('payment.received', { orderId, amount: 20 }, { id: orderId });
+    await harness.acked('payment.received', undefined, { times });
+  }
+  await harness.emitted('payment.booked');
+
+  expect(await query(`SELECT amount FROM payments WHERE "orderId" = '${orderId}'`)).toEqual([{ amount: 20 }]);
+  expect(problems).toEqual([]);
+  return harness;
+}
 
 describePages('docs/consistency', {
   'exactly-once.md': ({ blocks }) => {
@@ -55,6 +82,17 @@ describePages('docs/consistency', {
       await harness.acked('payment:received', (_, { sequence }) => sequence === 2);
 
       expect(await query(`SELECT paid FROM orders WHERE id = 'late'`)).toEqual([{ paid: 20 }]);
+    });
+
+    it("books a payment without a warning, with the checklist's values", async () => {
+      const { problems, logger } = createProblemLog();
+      const harness = await startModule((await importCode(applyChecklist(inbox))).AppModule, { logger });
+      await query(`INSERT INTO orders (id) VALUES ('checked')`);
+      await harness.emit('payment:received', { orderId: 'checked', amount: 20 }, { id: 'checked' });
+      await harness.handled('payment:received');
+
+      expect(harness.get(DataSource).driver.master.options.query_timeout).toBeGreaterThan(0);
+      expect(problems).toEqual([]);
     });
 
     it.for([[undefined], [null]])('dead-letters a payment of %s, and keeps a nullable balance', async ([amount]) => {
@@ -163,6 +201,83 @@ describePages('docs/consistency', {
       );
       expect(written.rows).toBe(99);
       expect(written.commits).toBeLessThan(99);
+    });
+  },
+
+  'prisma.md': ({ blocks }) => {
+    const client = `import { PrismaClient } from '../../test/support/postgres/prisma-client.mjs';`;
+
+    it("books a duplicate payment once without a warning, with the checklist's values, and ends its pool", async () => {
+      const { AppModule, PrismaService } = await importCode(client, applyChecklist(blocks()[0]));
+      const harness = await expectOneBooking(AppModule, 'prisma');
+      const prisma = harness.get(PrismaService);
+      await harness.close();
+      expect(prisma.pool.ended).toBe(true);
+    });
+
+    it('refuses a write through PrismaService instead of tx', async () => {
+      const code = blocks()[0]
+        .replace('outbox: StanOutbox', '$&, private readonly prisma: PrismaService')
+        .replace('tx.payment', 'this.prisma.payment');
+      const harness = await startModule((await importCode(client, code)).AppModule);
+      await harness.emit('payment.received', { orderId: 'outside', amount: 20 }, { id: 'outside' });
+      await harness.failed('payment.received');
+      expect(await query(`SELECT FROM payments WHERE "orderId" = 'outside'`)).toEqual([]);
+    });
+  },
+
+  'drizzle.md': ({ blocks }) => {
+    it("books a duplicate payment once without a warning, with the checklist's values", async () => {
+      const { AppModule, db } = await importCode(applyChecklist(blocks()[0]), 'export { db };');
+      cleanUpAfterTest(() => db.$client.end());
+      await expectOneBooking(AppModule, 'drizzle');
+    });
+  },
+
+  'mikro-orm.md': ({ blocks }) => {
+    async function startOrders(code, options = {}) {
+      // The ORM creates the table `orders`, and drops the tables that it does not know.
+      const sharedUrl = process.env['DATABASE_URL'];
+      cleanUpAfterTest(() => void vi.stubEnv('DATABASE_URL', sharedUrl));
+      await useNewDatabase();
+      const { config, OrdersModule } = await importCode(code);
+      const orm = await MikroORM.init(config);
+      cleanUpAfterTest(() => orm.close());
+      await orm.schema.update();
+      // The providers of MikroOrmModule.forRoot().
+      const providers = [
+        { provide: MikroORM, useValue: orm },
+        { provide: EntityManager, useValue: orm.em },
+      ];
+      // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- the class of a dynamic module
+      const ormModule = { module: class OrmModule {}, global: true, providers, exports: providers };
+      return { orm, harness: await startModule(createService({ imports: [ormModule, OrdersModule] }), options) };
+    }
+
+    it("books a duplicate payment once without a warning, with the checklist's values and a schema update in between", async () => {
+      const { problems, logger } = createProblemLog();
+      const { orm, harness } = await startOrders(applyChecklist(blocks()[0]), { logger });
+      const pay = () => harness.emit('payment.received', { id: '17', amount: 20 }, { id: 'payment-1' });
+      await harness.emit('order.placed', { id: '17' });
+      await harness.acked('order.placed');
+      await pay();
+      await harness.emitted('payment.booked');
+
+      await orm.schema.update();
+      await harness.advance('3m');
+      await pay();
+      await harness.acked('payment.received', undefined, { times: 2 });
+      expect(await orm.em.getConnection().execute('TABLE orders')).toEqual([{ id: '17', paid: 20 }]);
+      expect(problems).toEqual([]);
+    });
+
+    it('needs its @CreateRequestContext() and its ignoreSchema', async () => {
+      const { orm, harness } = await startOrders(
+        blocks()[0].replaceAll(/^ +(@CreateRequestContext|schemaGenerator).*/gm, ''),
+      );
+      await harness.emit('order.placed', { id: '17' });
+      expect((await harness.failed('order.placed')).error.message).toMatch(/global EntityManager/);
+      expect(await orm.schema.getUpdateSchemaSQL()).toMatch(/drop table .*nestjs_stan/);
     });
   },
 

@@ -61,6 +61,28 @@ export async function startModule(module, options = {}) {
   return harness;
 }
 
+/** A value that the production checklist advises: the code span that `pattern` matches from its start. */
+export function readChecklist(pattern: string): string {
+  return new RegExp(`\`(${pattern}.*?)\``).exec(readFileSync(join(root, 'docs/operations/production.md'), 'utf8'))[1];
+}
+
+/** Adds the checklist's options for handlers and pools to an example that has an event store. */
+export function applyChecklist(code: string): string {
+  const pool = readChecklist('{ query_timeout');
+  return code
+    .replace(/store: new \w+EventStore/, `subscription: { ${readChecklist('timeoutMs')} }, $&`)
+    .replace('new Pool({', `$& ...${pool},`)
+    .replace('TypeOrmModule.forRoot({', `$& extra: ${pool},`)
+    .replace('defineConfig({', `$& driverOptions: ${pool},`);
+}
+
+/** A logger for the harness that keeps warnings and errors. */
+export function createProblemLog() {
+  const problems: unknown[] = [];
+  const keep = (message: unknown) => void problems.push(message);
+  return { problems, logger: { log: () => undefined, warn: keep, error: keep } };
+}
+
 /** Runs the `main()` of an example on a free port, with more parts in its module. */
 export async function startMain(code: string, parts) {
   const { main } = await importCode(

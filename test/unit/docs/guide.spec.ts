@@ -406,7 +406,8 @@ describePages('docs/guide', {
     const [toRetryLater] = /^export function toRetryLater.*?^}/ms.exec(
       readFileSync(join(root, 'docs/guide/failures.md'), 'utf8'),
     );
-    const { WebhooksModule, PrismaService } = await importCode('class PrismaClient {}', toRetryLater, ...blocks());
+    const prismaModule = `class PrismaService {}\n@Module({ providers: [PrismaService], exports: [PrismaService] })\nclass PrismaModule {}`;
+    const { WebhooksModule, PrismaService } = await importCode(prismaModule, toRetryLater, ...blocks());
 
     it.for([{ id: '1' }, { body: {} }])('dead-letters %j without a call, and keeps the endpoint', async (fields) => {
       const fetch = mockFetch(() => 200);
