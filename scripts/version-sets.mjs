@@ -129,6 +129,8 @@ function createPeerSet(pickVersion) {
 }
 
 function createLibrarySet(packages, ...filter) {
-  const files = ['habits', 'mongoose', 'mongodb-rollback'].map((name) => `test/stores/${name}.spec.ts`);
+  const files = ['habits', 'outside-writes', 'mongoose', 'mongodb-rollback'].map(
+    (name) => `test/stores/${name}.spec.ts`,
+  );
   return { packages, tests: [...selectProjects('stores'), ...files, ...filter] };
 }

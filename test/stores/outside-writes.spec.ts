@@ -2,6 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import type { EventEmitter } from 'node:events';
+import { Propagation } from '@nestjs-cls/transactional';
 import { Controller, UseFilters, UseGuards, UseInterceptors } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { drizzle } from 'drizzle-orm/node-postgres';
@@ -15,15 +16,17 @@ import {
   StanParked,
 } from 'nestjs-stan';
 import type { OutsideWriteError, StanContext } from 'nestjs-stan';
-import { PostgresEventStore, fromPg, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
+import { PostgresEventStore, fromPg, fromPrisma, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
 import pg from 'pg';
 import Cursor from 'pg-cursor';
 import { throwError } from 'rxjs';
 import { describe, expect, it, vi } from 'vitest';
+import { methodWrappers } from '../../lib/core/store/method-wrappers.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
 import { createLibraries } from '../support/postgres/adapters.js';
+import { createPrismaClient } from '../support/postgres/prisma-client.mjs';
 import { usePostgres } from '../support/postgres/use-postgres.js';
 import { startServiceApp } from '../support/service-app.js';
 import { eventually, latch } from '../support/wait.js';
@@ -251,6 +254,33 @@ describe('a handler on a pg pool', () => {
     }
   });
 
+  it.each([
+    ['localhost', 'STAN_OUTSIDE_WRITE'],
+    ['127.0.0.1', 'STAN_OUTSIDE_WRITE'],
+    ['::1', 'STAN_OUTSIDE_WRITE'],
+    ['127.0.0.2', undefined],
+    ['db.example', undefined],
+  ])('treats the host %s as its own only if both are names of the loopback', async (host, code) => {
+    const { watch, insert } = await open();
+    const client = await createPool(postgres.url).connect();
+    // Renamed once it is connected, since Postgres listens on one address.
+    client.host = host;
+    const error = await watch(() => client.query(insert('other'))).catch((thrown: unknown) => thrown);
+    client.release();
+    expect(error?.code).toBe(code);
+  });
+
+  it('is advised to wrap a second transaction in allowOutsideWrites(), since outsideTables cannot help', async () => {
+    const logs = await createTable();
+    const { pool, watch } = await open({ outsideTables: [logs.table] });
+    const save = () => drizzle(pool).transaction((tx) => tx.execute(logs.insert('saved')));
+    const { message } = await watch(save).catch((thrown: unknown) => thrown);
+    expect(message).toMatch(/BEGIN.*only reads, in allowOutsideWrites\(\)/);
+    expect(message).not.toContain('outsideTables');
+    await watch(() => allowOutsideWrites(save));
+    expect(await logs.read()).toEqual(['saved']);
+  });
+
   it('may write to another database', async () => {
     const [{ pool, watch }, name] = [await open(), postgres.schema()];
     await pool.query(`CREATE DATABASE ${name}`);
@@ -297,6 +327,143 @@ describe('a handler on a pg pool', () => {
         command: 'BEGIN',
       });
     await eventually(() => pool.idleCount === pool.totalCount);
+  });
+});
+
+describe('the TransactionHost of a failed run', () => {
+  /** `inRun` calls a function as a late branch of the run. `branch` is started by the handler, which does not await it. */
+  const failOnce = async ({ knowsPool = true, branch = (_host): unknown => undefined } = {}) => {
+    const [dataSource, { insert, read }] = [await createDataSource(postgres.url), await createTable()];
+    const host = await createHost(dataSource);
+    const query = knowsPool ? fromTypeOrm(dataSource).query : (tx, text, values) => tx.query(text, values);
+    const store = new PostgresEventStore(fromTransactionHost(host, query), { schema: postgres.schema() });
+    let inRun!: ReturnType<typeof AsyncLocalStorage.snapshot>;
+    let branched: unknown;
+    const method = async () => {
+      inRun = AsyncLocalStorage.snapshot();
+      branched = branch(host);
+      throw new Error('the fraud service is down');
+    };
+    const run = store.transaction((tx) => store.watchWrites(tx, () => methodWrappers.get(tx)!(method), vi.fn()));
+    await expect(run).rejects.toThrow('the fraud service is down');
+    const write = (name: string) => host.tx.query(insert(name));
+    return { dataSource, host, store, inRun, branched, write, insert, read };
+  };
+  const refusal = { code: 'STAN_OUTSIDE_WRITE', command: 'INSERT' };
+  const select = (host) => host.tx.query('SELECT 1 AS one');
+
+  it('lets a late branch read, and refuses its writes', async () => {
+    const { host, store, inRun, write, read } = await failOnce();
+    expect(await inRun(() => select(host))).toEqual([{ one: 1 }]);
+    await expect(inRun(() => write('direct'))).rejects.toMatchObject(refusal);
+    for (const propagation of [Propagation.Required, Propagation.Supports, Propagation.Mandatory]) {
+      const transactional = (work) => inRun(() => host.withTransaction(propagation, work));
+      expect(await transactional(() => select(host))).toEqual([{ one: 1 }]);
+      await expect(transactional(() => write(propagation))).rejects.toMatchObject(refusal);
+    }
+    await expect(inRun(() => store.transaction(() => write('store')))).rejects.toThrow(/released/);
+    expect(await read()).toEqual([]);
+  });
+
+  it('lets a branch read during the rollback', async () => {
+    const { branched } = await failOnce({
+      branch: (host) => new Promise((resolve) => setImmediate(() => resolve(select(host)))),
+    });
+    expect(await branched).toEqual([{ one: 1 }]);
+  });
+
+  it('lets a late branch read if it has joined the transaction before', async () => {
+    const failed = latch();
+    const branch = (host) => host.withTransaction(() => failed.promise.then(() => select(host)));
+    const { branched } = await failOnce({ branch });
+    failed.open();
+    expect(await branched).toEqual([{ one: 1 }]);
+  });
+
+  it('watches all branches for 30 s, but only once one has asked for the transaction', async () => {
+    const { dataSource, host, inRun, write, insert, read } = await failOnce();
+    await inRun(() => dataSource.query(insert('before')));
+    const manager = inRun(() => host.tx);
+    await expect(inRun(() => manager.query(insert('passed on')))).rejects.toMatchObject(refusal);
+
+    const now = performance.now.bind(performance);
+    const later = vi.spyOn(performance, 'now').mockImplementation(() => now() + 30_000);
+    await inRun(() => write('later')).finally(() => later.mockRestore());
+    expect(await read()).toEqual(['before', 'later']);
+  });
+
+  it('stores the writes in withoutTransaction(), even if the running handler has called it', async () => {
+    const audit = Promise.withResolvers<string>();
+    const branch = (host) => host.withoutTransaction(() => audit.promise.then((text) => host.tx.query(text)));
+    const { host, store, inRun, branched, write, insert, read } = await failOnce({ branch });
+    await inRun(() => select(host));
+    audit.resolve(insert('early'));
+    await branched;
+    await inRun(() => host.withoutTransaction(() => write('late')));
+    await inRun(() => host.withoutTransaction(() => store.transaction(() => write('store'))));
+    expect(await read()).toEqual(['early', 'late', 'store']);
+  });
+
+  it('stores the writes in allowOutsideWrites(), where a transaction is a new one', async () => {
+    const { host, inRun, write, read } = await failOnce();
+    await inRun(() => allowOutsideWrites(() => write('audit')));
+    const failing = () => write('rolled back').then(() => Promise.reject(new Error('its second step fails')));
+    await expect(inRun(() => allowOutsideWrites(() => host.withTransaction(failing)))).rejects.toThrow('second step');
+    expect(await read()).toEqual(['audit']);
+  });
+
+  it('keeps the rolled-back transaction if the store does not know the pool', async () => {
+    const { host, inRun, write, read } = await failOnce({ knowsPool: false });
+    await expect(inRun(() => write('direct'))).rejects.toThrow(/released/);
+    await expect(inRun(() => host.withTransaction(() => write('joined')))).rejects.toThrow(/released/);
+    expect(await read()).toEqual([]);
+  });
+});
+
+// These depend on a private field of Prisma.
+describe.each([
+  ['fromPrisma()', (prisma, pool) => fromPrisma(prisma, { pool })],
+  ['fromPrisma() of an extended client', (prisma, pool) => fromPrisma(prisma.$extends({}), { pool })],
+  [
+    'fromTransactionHost()',
+    (prisma, pool) => {
+      const current = new AsyncLocalStorage({ defaultValue: prisma });
+      const host = {
+        get tx() {
+          return current.getStore();
+        },
+        withTransaction: (work) => prisma.$transaction((tx) => current.run(tx, work)),
+      };
+      return fromTransactionHost(host, (tx, text, values) => tx.$queryRawUnsafe(text, ...values), { pool });
+    },
+  ],
+])("Prisma's batches of one tick, with %s", (_name, createAdapter) => {
+  const open = async () => {
+    const [pool, { insert, read }] = [createPool(postgres.url), await createTable()];
+    const prisma = createPrismaClient(pool);
+    const store = new PostgresEventStore(createAdapter(prisma, pool), { schema: postgres.schema() });
+    await store.prepare();
+    const watch = (handler: (tx) => Promise<unknown>) =>
+      store.transaction((tx) => store.watchWrites(tx, () => handler(tx), vi.fn()));
+    const write = (db, name: string) => db.$executeRawUnsafe(insert(name));
+    const sendBatch = (name: string) => prisma.$transaction([write(prisma, name), write(prisma, name)]);
+    return { watch, write, sendBatch, read, inRoute: AsyncLocalStorage.snapshot() };
+  };
+
+  it("store a route's writes if a handler is the first caller", async () => {
+    const { watch, write, sendBatch, read, inRoute } = await open();
+    await watch(async (tx) => {
+      const own = write(tx, 'own').then();
+      await Promise.all([own, inRoute(() => sendBatch('route'))]);
+    });
+    expect(await read()).toEqual(['own', 'route', 'route']);
+  });
+
+  it("refuse a handler's outside writes if a route is the first caller", async () => {
+    const { watch, sendBatch, read, inRoute } = await open();
+    const run = watch(() => Promise.allSettled([inRoute(() => sendBatch('route')), sendBatch('outside')]));
+    await expect(run).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE', command: 'BEGIN' });
+    expect(await read()).toEqual(['route', 'route']);
   });
 });
 
@@ -358,34 +525,34 @@ contract('a service', (t) => {
     expect(getWarnings()).toContainEqual(expect.stringContaining(`INSERT on ${table}`));
   });
 
-  it("keeps a failed run's TransactionHost from the pool for 30 s", async () => {
-    const [dataSource, subject, { insert, read }] = [
+  it.each([
+    ['its own context', []],
+    ['the empty context of ClsGuard', [UseGuards(new ClsGuard({}))]],
+  ])('lets a failed run read in %s, and logs its first refused write, which nothing awaits', async (_name, guards) => {
+    const [dataSource, subject, { table, insert, read }] = [
       await createDataSource(postgres.url),
       fresh('paid'),
       await createTable(),
     ];
     const host = await createHost(dataSource);
     let inRun!: ReturnType<typeof AsyncLocalStorage.snapshot>;
-    @Controller()
-    class Payments {
-      @StanEventPattern(subject, { inbox })
-      paid() {
-        inRun = AsyncLocalStorage.snapshot();
-        throw new NonRetriableException('the fraud service is down');
-      }
-    }
+    const paid = async () => {
+      inRun = AsyncLocalStorage.snapshot();
+      await dataSource.query(`DELETE FROM ${table}`);
+    };
     const sql = fromTransactionHost(host, fromTypeOrm(dataSource).query);
-    const { errors } = await start(new PostgresEventStore(sql, { schema: postgres.schema() }), Payments, subject, 1);
+    const store = new PostgresEventStore(sql, { schema: postgres.schema() });
+    const { errors, getWarnings } = await start(store, listenerFor(subject, { inbox }, paid, guards), subject, 1);
     await eventually(() => errors.length > 0);
-    await expect(inRun(() => host.tx.query(insert('direct')))).rejects.toThrow();
-    await expect(inRun(() => host.withTransaction(() => host.tx.query(insert('joined'))))).rejects.toThrow();
-    await inRun(() => host.withoutTransaction(() => host.tx.query(insert('audit'))));
-    expect(await read()).toEqual(['audit']);
-
-    const now = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 30_000);
-    const laterTx = inRun(() => host.tx);
-    now.mockRestore();
-    expect(laterTx).toBe(dataSource.manager);
+    const [crashes, settled] = [collectCrashes(), latch()];
+    inRun(() => void host.tx.query(insert('unawaited')).finally(() => settled.open()));
+    await settled.promise;
+    await expect(inRun(() => host.tx.query(insert('second')))).rejects.toThrow();
+    expect(await inRun(() => host.tx.query('SELECT 1 AS one'))).toEqual([{ one: 1 }]);
+    expect(getWarnings().filter((text) => text.includes(`INSERT on ${table}`))).toEqual([
+      expect.stringContaining('After its run had failed'),
+    ]);
+    expect([crashes, await read()]).toEqual([[], []]);
   });
 
   it.each([

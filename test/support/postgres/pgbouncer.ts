@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -18,6 +18,12 @@ const pgBouncer = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin']
 export function describeWithPgBouncer(title: string, suite: () => void): void {
   if (pgBouncer === undefined) describe.skip(`${title} (skipped: pgbouncer is not installed)`, suite);
   else describe(title, suite);
+}
+
+/** The settings with which PgBouncer passes prepared statements through. Before 1.21 it always does, and rejects this one. */
+export function withoutPreparedStatements(): string[] {
+  const [, minor] = /1\.(\d+)/.exec(execFileSync(pgBouncer ?? 'pgbouncer', ['--version'], { encoding: 'utf8' })) ?? [];
+  return Number(minor) < 21 ? [] : ['max_prepared_statements = 0'];
 }
 
 /** Starts PgBouncer in transaction mode before a database, until the test ends. Resolves with its URL. */

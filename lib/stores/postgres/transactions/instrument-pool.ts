@@ -1,4 +1,5 @@
 import { ignoreErrors, isEmitter } from './connection-errors.js';
+import { hasLostStatement } from './lost-statements.js';
 import type { PipelineClient } from './pipelining.js';
 import { bindCallback } from './transaction-context.js';
 import { WatchedClient } from './watched-client.js';
@@ -31,8 +32,11 @@ export function instrumentKnexPool(pool: unknown): void {
   });
   pool.on('release', (connection: KnexConnection) => {
     WatchedClient.release(connection);
-    if (connection.__knex__disposed === undefined && isInDoubt(connection))
+    if (connection.__knex__disposed !== undefined) return;
+    if (isInDoubt(connection))
       discardKnexConnection(connection, new Error('it was released during a statement or a transaction'));
+    else if (hasLostStatement(connection))
+      discardKnexConnection(connection, new Error('it has lost a prepared statement'));
   });
 }
 
@@ -42,7 +46,10 @@ export function discardKnexConnection(connection: KnexConnection, reason: Error)
   close(connection);
 }
 
-/** Watches the clients of a pg `Pool`, and keeps a lost connection from crashing the process. Idempotent. */
+/**
+ * Watches the clients of a pg `Pool`, closes those that have lost a prepared statement, and keeps a lost connection from crashing
+ * the process. Idempotent.
+ */
 export function watchPgPool(pool: unknown): void {
   if (!isEmitter(pool) || watchedPools.has(pool)) return;
   watchedPools.add(pool);
@@ -52,7 +59,10 @@ export function watchPgPool(pool: unknown): void {
     ignoreErrors(client);
     WatchedClient.watch(client, pool, 'pg');
   });
-  pool.on('release', (_error: unknown, client: object) => WatchedClient.release(client));
+  pool.on('release', (_error: unknown, client: PgClientState) => {
+    WatchedClient.release(client);
+    if (hasLostStatement(client)) close(client);
+  });
   const target = pool as unknown as {
     readonly options?: { readonly max?: unknown };
     connect: (...args: unknown[]) => unknown;

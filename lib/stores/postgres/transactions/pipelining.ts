@@ -3,6 +3,7 @@ import type { Writable } from 'node:stream';
 import type { NewOutboxEvent } from '../../../core/store/outbox-store.js';
 import { nextTick } from '../../../core/util/clock.js';
 import { toDatabaseError } from '../database-error.js';
+import { toStatementError } from './lost-statements.js';
 import { toEventRow, toWriteStatement } from './outbox-writes.js';
 import type { DeferredEvents } from './outbox-writes.js';
 import { getStatementText, respondWith } from './query-arguments.js';
@@ -122,7 +123,7 @@ export class PipelinedTransaction {
   private write(statement: Statement): Promise<unknown> {
     const args = toQuery(...statement, this.deferred?.outbox.prepares === true);
     return (this.query(args) as Promise<unknown>).catch((error: unknown) => {
-      throw toDatabaseError(error, statement[0]);
+      throw toStatementError(error, statement[0], this.client);
     });
   }
 

@@ -9,14 +9,14 @@ import { TransactionTracker } from './transaction-tracker.js';
 import { endOwnSession } from './background-sql.js';
 import { DatabaseError, failedTransaction, toDatabaseError } from '../database-error.js';
 import { getCells } from '../rows.js';
-import { transactionContext } from './transaction-context.js';
+import { getActiveWatch, transactionContext } from './transaction-context.js';
 import { isConnectionGone } from './transaction-timeouts.js';
 import type { StanSql } from './adapter.js';
 
 /** Runs `work` in a transaction of the app's library, under the rules of `runTransaction()`. All adapters use it. */
 export async function transact<Tx, T>(library: Library<Tx>, work: (tx: Tx) => Promise<T>): Promise<T> {
   const tracker = new TransactionTracker();
-  const scope = { tracker, watch: transactionContext.getStore()?.watch };
+  const scope = { tracker, watch: getActiveWatch() };
   let owned: Tx | undefined;
   const start = (tx: Tx): Promise<T> => {
     tracker.start();

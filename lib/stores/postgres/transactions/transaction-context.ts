@@ -12,6 +12,16 @@ interface TransactionScope {
   readonly tracker?: TransactionTracker;
   /** Set within a handler, and within the transactions that it opens. */
   readonly watch?: WriteWatch | undefined;
+  /** Set within `withoutTransaction()` of a `TransactionHost`, which is the app's way to record that a run has failed. */
+  readonly isWithoutTransaction?: boolean;
+}
+
+/** The watch that applies to the statements of the current async context, if any. */
+export function getActiveWatch(): WriteWatch | undefined {
+  const scope = transactionContext.getStore();
+  if (scope?.watch === undefined) return undefined;
+  const { watch } = scope;
+  return watch.isRunning || (watch.isResumed && scope.isWithoutTransaction !== true) ? watch : undefined;
 }
 
 /**

@@ -4,7 +4,7 @@ import { beginPattern } from './find-write.js';
 import { findPipeline, PipelinedTransaction } from './pipelining.js';
 import type { PipelineClient } from './pipelining.js';
 import { getAnyStatementText, getStatementText, respondWith } from './query-arguments.js';
-import { bindCallback, transactionContext } from './transaction-context.js';
+import { bindCallback, getActiveWatch, transactionContext } from './transaction-context.js';
 import type { WriteWatch } from './write-watch.js';
 
 /**
@@ -117,15 +117,15 @@ export class WatchedClient {
     });
   }
 
-  /** The running handler that is sending a statement, unless this is the client of its own transaction. */
+  /** The watched handler that is sending a statement, unless this is the client of its own transaction. */
   private findForeignHandler(): WriteWatch | undefined {
-    const watch = transactionContext.getStore()?.watch;
+    const watch = getActiveWatch();
     const status = this.client.getTransactionStatus?.();
     const isInTransaction = status === undefined ? this.hasBegun : status === 'T' || status === 'E';
     // A pipelined transaction sends statements before the reply to its BEGIN.
     if (!isInTransaction && findPipeline(this.client) === undefined) this.begunBy = watch;
-    // Prisma sends the statements of several transactions in the async context of one of them.
-    return watch?.isRunning === true && watch === this.begunBy && watch.tracker !== this.owner ? watch : undefined;
+    // A PrismaClient that no adapter has sends the statements of several transactions in the async context of one of them.
+    return watch === this.begunBy && watch?.tracker !== this.owner ? watch : undefined;
   }
 
   private attachIfBeginning(statement: unknown, query: Send): void {
