@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { cleanUpAfterTest, showWhenTestFails } from '../support/cleanup.js';
 import { contract, upTo } from '../support/contract.js';
-import { buildRelease, isShallowClone, release2Commit } from '../support/last-release.js';
+import { buildLastRelease, isShallowClone } from '../support/last-release.js';
 import { query } from '../support/postgres/replicated-postgres.js';
 import { startPostgres } from '../support/postgres/use-postgres.js';
-import { eventually, quietFor, withDeadline } from '../support/wait.js';
+import { eventually, withDeadline } from '../support/wait.js';
 
 const program = join(import.meta.dirname, '../support/processes/scheduled-member.mjs');
 const patient = { timeoutMs: 120_000, intervalMs: 200 };
@@ -26,14 +26,14 @@ const recordOccurrences = `
 contract(
   'outbox schedules under kills and edits',
   (t) => {
-    const title = 'apply each occurrence once, and outlast instances of 2.0.0';
+    const title = 'apply each occurrence once, also beside an instance of the last release';
     if (isShallowClone()) {
-      it.skip(`${title} (skipped: a shallow clone lacks 2.0.0)`);
+      it.skip(`${title} (skipped: a shallow clone lacks the last release)`);
       return;
     }
 
     it(title, async ({ annotate }) => {
-      const [postgres, checkout] = await Promise.all([startPostgres(), buildRelease(release2Commit)]);
+      const [postgres, checkout] = await Promise.all([startPostgres(), buildLastRelease()]);
       cleanUpAfterTest(postgres.stop);
       // A program imports the package whose folder it is in.
       const oldProgram = join(checkout, `scheduled-member-${t.name}.mjs`);
@@ -52,6 +52,10 @@ contract(
       const untilApplied = async (count: number, where = 'true') => {
         const { length } = await readIds(`effects WHERE ${where}`);
         await eventually(async () => (await readIds(`effects WHERE ${where}`)).length >= length + count, patient);
+      };
+      const untilEachFires = async () => {
+        const now = new Date().toISOString();
+        for (const id of tenants) await untilApplied(1, `id LIKE '%${id}@%' AND split_part(id, '@', 2) > '${now}'`);
       };
 
       await select('CREATE TABLE effects (id text, release text)');
@@ -77,31 +81,20 @@ contract(
       await editAndKill();
       await untilApplied(tenants.length, `release = 'old'`);
 
-      // Alone, 2.0.0 publishes the occurrences that are left, and does not touch the schedules that fall due.
+      // Alone, the last release fires the schedules that this one has saved.
       await members.shift()!.kill();
-      const untilPublished = () =>
-        eventually(
-          async () => expect(await readIds(`nestjs_stan.outbox WHERE service = 'reports'`)).toEqual([]),
-          patient,
-        );
-      await untilPublished();
-      const readSchedules = () => select('SELECT * FROM nestjs_stan.outbox ORDER BY id');
-      const schedules = await readSchedules();
-      await quietFor(2_500);
-      expect([schedules.length, await readSchedules()]).toEqual([tenants.length, schedules]);
+      await untilEachFires();
 
-      const resumedAt = new Date().toISOString();
       const last = await start('new');
       await old.kill();
-      for (const id of tenants) await untilApplied(1, `id LIKE '${id}@%' AND split_part(id, '@', 2) > '${resumedAt}'`);
+      await untilEachFires();
       await last.edit(tenants.map((id) => ({ id })));
-      await untilPublished();
-      expect(await readSchedules()).toEqual([]);
+      await eventually(async () => expect(await readIds('nestjs_stan.outbox')).toEqual([]), patient);
       const fired = await readIds('fired');
       expect(fired).toEqual([...new Set(fired)]);
       await eventually(async () => expect(await readIds('effects')).toEqual(fired), patient);
       await annotate(
-        `${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by 2.0.0`,
+        `${fired.length} occurrences, ${(await readIds(`effects WHERE release = 'old'`)).length} by the last release`,
       );
     });
   },

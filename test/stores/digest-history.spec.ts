@@ -9,7 +9,7 @@ import { describe, expect, it } from 'vitest';
 import * as digests from '../../lib/core/exactly-once/version-digest.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { upTo } from '../support/contract.js';
-import { buildRelease, isShallowClone, release2Commit } from '../support/last-release.js';
+import { buildLastRelease, isShallowClone } from '../support/last-release.js';
 import { describeWithMongo, useMongo } from '../support/mongodb/use-mongodb.js';
 import { createLibraries } from '../support/postgres/adapters.js';
 import { usePostgres } from '../support/postgres/use-postgres.js';
@@ -24,7 +24,7 @@ describe.each(Object.keys(adapters))('the digests on Postgres with %s', (name) =
 });
 
 describe('the digests on Postgres', () => {
-  itWorksBesideRelease2('postgres', async (old) => {
+  itWorksBesideLastRelease('postgres', async (old) => {
     const options = { schema: postgres.schema() };
     return [
       new old.PostgresEventStore(old.fromPg(postgres.pool), options),
@@ -41,7 +41,7 @@ describeWithMongo('the digests on MongoDB', () => {
     return client;
   };
   itKeepsDigests(async () => new MongoEventStore(fromMongo(await connect())));
-  itWorksBesideRelease2('mongodb', async (old) => {
+  itWorksBesideLastRelease('mongodb', async (old) => {
     const client = await connect();
     return [new old.MongoEventStore(old.fromMongo(client)), new MongoEventStore(fromMongo(client))];
   });
@@ -65,17 +65,17 @@ function itKeepsDigests(open: () => Promise<StanEventStore>): void {
   });
 }
 
-function itWorksBesideRelease2(
+function itWorksBesideLastRelease(
   entryPoint: string,
   open: (old) => Promise<[old: StanEventStore, current: StanEventStore]>,
 ): void {
-  const title = 'count in a rolling deploy from 2.0.0 and back';
+  const title = 'count in a rolling deploy from the last release and back';
   if (isShallowClone()) {
-    it.skip(`${title} (skipped: a shallow clone lacks 2.0.0)`);
+    it.skip(`${title} (skipped: a shallow clone lacks the last release)`);
     return;
   }
   it(title, { timeout: 300_000 }, async () => {
-    const folder = join(await buildRelease(release2Commit), 'dist/lib');
+    const folder = join(await buildLastRelease(), 'dist/lib');
     const stores = await open(await import(join(folder, 'stores', entryPoint, 'index.js')));
     for (const store of stores) await store.prepare();
     const old = useEntity(stores[0], await import(join(folder, 'core/exactly-once/version-digest.js')));
@@ -87,9 +87,8 @@ function itWorksBesideRelease2(
         expect(await reader.listReused(version + 1, 'updated')).toEqual([]);
         expect(await reader.listReused(version + 1, 'updated', 'another payload')).toContain(version);
       }
-      // The digest of 2.0.0 has become the oldest one.
-      if (version === 2) expect(await current.listReused(3, 'deleted')).toEqual([0, 1, 2]);
     }
+    expect(await current.listReused(5, 'deleted')).toEqual([0, 1, 2, 3, 4]);
   });
 }
 

@@ -8,15 +8,9 @@ import { findLastRelease } from '../../scripts/release-grid/last-release.mjs';
 const root = join(import.meta.dirname, '..', '..');
 const run = promisify(execFile);
 
-/** Release 2.0.0, the last one with an LMDB store, without schedules, and with one digest for each entity. */
-export const release2Commit = 'd4776d79ce978437ac0cc0d2c26545f1b74e4ce4';
-
+/** Builds the last release from the git history, once. It is below this checkout, whose dependencies it finds. */
 export async function buildLastRelease(): Promise<string> {
-  return buildRelease(findLastRelease(root).commit);
-}
-
-/** Builds a release from the git history, once. It is below this checkout, whose dependencies it finds. */
-export async function buildRelease(commit: string): Promise<string> {
+  const { commit } = findLastRelease(root);
   const releases = join(root, '.cache', 'releases');
   const folder = join(releases, commit);
   if (existsSync(folder)) return folder;

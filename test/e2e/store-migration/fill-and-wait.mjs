@@ -1,13 +1,8 @@
-/**
- * `node fill-and-wait.mjs CHECKOUT DIRECTORY` fills a store with the release in CHECKOUT, prints a line, and keeps the store
- * open until it is killed. There is enough data for checkpoints, so that 2.0.0 has some of it only in a reused log file.
- */
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+/** `node fill-and-wait.mjs DIRECTORY` fills a store, prints a line, and keeps the store open until it is killed. */
+import { FileStore } from 'nestjs-stan/broker';
 
-const [, , checkout, directory] = process.argv;
-const { LmdbStore } = await import(pathToFileURL(join(checkout, 'dist/lib/broker/index.js')));
-const store = new LmdbStore({ directory });
+const [, , directory] = process.argv;
+const store = new FileStore({ directory });
 await store.open();
 store.saveServer({ clusterId: 'test-cluster' });
 const [orders, emptied, deleted] = ['orders', 'emptied', 'deleted', 'unused'].map((name) => store.createChannel(name));

@@ -2,11 +2,12 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
+import { vi } from 'vitest';
 import type { Store } from '../../../lib/broker/store/store.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { stateOf } from './state-of.mjs';
 
-export type ReleasedStore = `${'1' | '2' | '2-by-2.0.0' | '3'}/${'closed' | 'killed'}`;
+export type ReleasedStore = `${'1' | '2' | '2-by-2.0.0' | '3' | '3-by-3.0.0'}/${'closed' | 'killed'}`;
 
 /** A fresh folder with the files that a release left, and what that release itself found in them. */
 export function unpackStore(name: ReleasedStore): { directory: string; file: string; state: unknown } {
@@ -28,4 +29,12 @@ export async function readState(store: Store, report?: (line: string) => void): 
   } finally {
     await store.close();
   }
+}
+
+/** Makes `import('lmdb')` fail until the test ends, or the returned function is called. */
+export function hideLmdb(): () => void {
+  const restore = () => void vi.doUnmock('lmdb');
+  vi.doMock('lmdb', () => Promise.reject(new Error("Cannot find package 'lmdb'")));
+  cleanUpAfterTest(restore);
+  return restore;
 }

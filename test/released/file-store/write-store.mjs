@@ -14,7 +14,7 @@ import { stateOf } from './state-of.mjs';
 
 const [, , checkout, number, childOf] = process.argv;
 const release = resolve(checkout);
-const { LmdbStore, StanBroker } = await import(pathToFileURL(join(release, 'dist/lib/broker/index.js')));
+const { FileStore, StanBroker } = await import(pathToFileURL(join(release, 'dist/lib/broker/index.js')));
 
 if (childOf === undefined) await writeStores();
 else await fill(childOf);
@@ -35,7 +35,7 @@ async function writeStores() {
     for (const file of readdirSync(left).filter(isNoLock)) {
       writeFileSync(join(to, `${file}.gz`), gzipSync(readFileSync(join(left, file))));
     }
-    const store = new LmdbStore({ directory: read });
+    const store = new FileStore({ directory: read });
     writeFileSync(join(to, 'state.json'), `${JSON.stringify(stateOf(await store.open()), null, 2)}\n`);
     await store.close();
     rmSync(work, { recursive: true });
@@ -44,7 +44,7 @@ async function writeStores() {
 
 async function fill(directory) {
   const limits = { channels: { 'ticket:created': { maxMessages: 30 } } };
-  const broker = await StanBroker.start({ port: 0, store: new LmdbStore({ directory }), limits });
+  const broker = await StanBroker.start({ port: 0, store: new FileStore({ directory }), limits });
   const { connect } = createRequire(join(release, 'package.json'))('node-nats-streaming');
   const open = (id) =>
     new Promise((done, fail) => {

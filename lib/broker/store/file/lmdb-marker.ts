@@ -5,12 +5,12 @@ import { StoreCorruptError } from '../../base/errors.js';
 import { syncDirectory } from './store-directory.js';
 import { getFileSize } from './lmdb-file-check.js';
 
-/** The data file of format versions 1 and 2. In version 3, the marker has this name. */
+/** The data file of format versions 1 and 2. After an import, the marker has this name. */
 export const lmdbFile = 'broker.mdb';
 
 /**
- * The marker, deflated: an LMDB file whose only row is the stamp `{"format":"nestjs-stan broker","version":3}`. Releases up
- * to 2.0.0 read that stamp and refuse the directory as a newer release's. Without it they would start with an empty store.
+ * The marker, deflated: an LMDB file whose only row is the stamp `{"format":"nestjs-stan broker","version":3}`. It records
+ * that the data is in SQLite now, and makes releases up to 2.0.0 refuse the directory. 3.0.0 wrote it to every directory.
  */
 const deflatedMarker =
   'eNrt1zEKwjAUxvGXTN3qBQTJrDi4ZRIEb+ABKkRQsYWkuIi38BJuPYF4Eq/gESpIK1QRBUUc/r8h4T1CAnnTJ3Ivuq6n4/mgG/2qaolEQ3mprM' +
@@ -38,7 +38,7 @@ export async function assertNoLog(directory: string): Promise<void> {
     throw new StoreCorruptError(directory, `it has a write-ahead log, but its data file ${lmdbFile} is missing`);
 }
 
-/** Atomically replaces the LMDB file, if there is one. */
+/** Atomically replaces the LMDB file. */
 export async function writeMarker(directory: string): Promise<void> {
   const path = join(directory, lmdbFile);
   await writeFile(`${path}-marker`, getMarker(), { flush: true });

@@ -1,21 +1,34 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from 'vitest';
 import { FileStore } from '../../../../../lib/broker/store/file/file-store.js';
-import { readState, unpackStore } from '../../../../released/file-store/unpack.js';
+import { hideLmdb, readState, unpackStore } from '../../../../released/file-store/unpack.js';
 import { cleanUpAfterTest } from '../../../../support/cleanup.js';
 
 const corrupt = { code: 'STAN_BROKER_STORE_CORRUPT' };
 const startFailed = { code: 'STAN_BROKER_START_FAILED' };
 
 describe('a store of format version 3', () => {
-  it.each(['3/closed', '3/killed'] as const)('opens with all its data, without lmdb: %s', async (name) => {
-    const { directory, state } = unpackStore(name);
-    const store = new FileStore({ directory, importLmdb: () => Promise.reject(new Error('not installed')) });
-    expect(await readState(store)).toEqual(state);
-  });
+  it.each(['3/closed', '3/killed', '3-by-3.0.0/closed', '3-by-3.0.0/killed'] as const)(
+    'opens with all its data, without lmdb: %s',
+    async (name) => {
+      hideLmdb();
+      const { directory, state } = unpackStore(name);
+      expect(await readState(new FileStore({ directory }))).toEqual(state);
+    },
+  );
 });
 
 describe('a store written by a newer release', () => {
@@ -49,9 +62,9 @@ describe('a corrupt data file', () => {
     await expectRefusal(directory, /a message of channel orders is missing/);
   });
 
-  it('is rejected when it was deleted, at every start', async () => {
-    const { directory, file } = await filled();
-    rmSync(file);
+  it('is rejected when it was deleted from a directory with the marker, at every start', async () => {
+    const { directory } = unpackStore('3-by-3.0.0/closed');
+    rmSync(join(directory, 'broker.sqlite'));
     await expectRefusal(directory, /broker\.sqlite is missing/);
     await expectRefusal(directory, /broker\.sqlite is missing/);
   });
@@ -98,6 +111,11 @@ describe('the store directory', () => {
     await expect(new FileStore({ directory }).open()).rejects.toMatchObject(startFailed);
   });
 
+  it('holds only the SQLite file if nothing was imported', async () => {
+    const { directory } = await filled();
+    expect(readdirSync(directory)).toEqual(['broker.sqlite']);
+  });
+
   it('is created if it is missing', async () => {
     const { directory } = freshDirectory();
     const store = new FileStore({ directory: join(directory, 'a', 'b') });
@@ -115,6 +133,24 @@ describe('a deleted channel', () => {
     store.createChannel('orders');
     await store.close();
     expect(await readState(store)).toMatchObject({ channels: [{ count: 0, subscriptions: [] }] });
+  });
+});
+
+describe('a store without a temporary folder', () => {
+  it('removes megabytes of messages, and deletes a large channel, without a temporary file', async () => {
+    const { directory } = freshDirectory();
+    const temporary = watchTemporaryFolder();
+    const store = await opened(directory);
+    const [expiring, deleted] = ['expiring', 'deleted'].map((name) => store.createChannel(name).messages);
+    for (let sequence = 1; sequence <= 2_000; sequence += 1)
+      for (const messages of [expiring, deleted]) messages.append(sequence, 0n, Buffer.alloc(1_000));
+    await store.flush();
+    expiring.removeThrough(1_999);
+    expect(expiring.bytes).toBe(1_000);
+    store.deleteChannel('deleted');
+    await store.close();
+    expect(await readState(store)).toMatchObject({ channels: [{ name: 'expiring', count: 1 }] });
+    expect(temporary.wasUsed()).toBe(false);
   });
 });
 
@@ -176,6 +212,15 @@ function freshDirectory(): { directory: string; file: string } {
   const directory = mkdtempSync(join(tmpdir(), 'nestjs-stan-file-'));
   cleanUpAfterTest(() => rmSync(directory, { recursive: true, force: true }));
   return { directory, file: join(directory, 'broker.sqlite') };
+}
+
+/** SQLite unlinks a temporary file at once, but the folder's modification time shows it. The setting is global. */
+function watchTemporaryFolder(): { wasUsed(): boolean } {
+  const { directory } = freshDirectory();
+  utimesSync(directory, 0, 0);
+  edit(':memory:', `PRAGMA temp_store_directory = '${directory}'`);
+  cleanUpAfterTest(() => edit(':memory:', "PRAGMA temp_store_directory = ''"));
+  return { wasUsed: () => statSync(directory).mtimeMs !== 0 };
 }
 
 async function opened(directory: string): Promise<FileStore> {

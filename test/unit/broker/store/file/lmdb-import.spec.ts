@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { open } from 'lmdb';
 import { describe, expect, it } from 'vitest';
 import { FileStore } from '../../../../../lib/broker/store/file/file-store.js';
-import { readState, unpackStore } from '../../../../released/file-store/unpack.js';
+import { hideLmdb, readState, unpackStore } from '../../../../released/file-store/unpack.js';
 
 const stores = ['1/closed', '1/killed', '2/closed', '2/killed', '2-by-2.0.0/closed', '2-by-2.0.0/killed'] as const;
 
@@ -56,14 +56,15 @@ describe('a store of format version 1 or 2', () => {
   it('names the package to install when lmdb is missing, and is left unchanged', async () => {
     const { directory, state } = unpackStore('2/killed');
     const before = readFiles(directory);
-    const cause = new Error("Cannot find package 'lmdb'");
-    await expect(new FileStore({ directory, importLmdb: () => Promise.reject(cause) }).open()).rejects.toMatchObject({
+    const restoreLmdb = hideLmdb();
+    await expect(new FileStore({ directory }).open()).rejects.toMatchObject({
       code: 'STAN_BROKER_START_FAILED',
       packageName: 'lmdb',
       message: expect.stringMatching(/npm install lmdb. Only this one-time import needs/) as string,
-      cause,
+      cause: expect.any(Error) as Error,
     });
     expect(readFiles(directory)).toEqual(before);
+    restoreLmdb();
     expect(await stateIn(directory)).toEqual(state);
   });
 
@@ -75,6 +76,13 @@ describe('a store of format version 1 or 2', () => {
     rmSync(join(directory, 'broker.sqlite'));
     expect(await stateIn(directory)).toEqual(state);
     expect(readFileSync(`${file}-layout2-2`).equals(readFileSync(`${file}-layout2`))).toBe(true);
+  });
+
+  it('is rejected when the file that it was imported into is gone', async () => {
+    const { directory } = unpackStore('2/closed');
+    await stateIn(directory);
+    rmSync(join(directory, 'broker.sqlite'));
+    await expect(stateIn(directory)).rejects.toThrow('broker.sqlite is missing');
   });
 
   it('drops the remains of deleted channels', async () => {
