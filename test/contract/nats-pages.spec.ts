@@ -6,23 +6,7 @@ const words = (text: string): string[] => text.trim().split(/\s+/);
 
 /** The fields of a NATS server without accounts, routes or JetStream, in the server's order. */
 const fields = {
-  '/varz': words(`server_id server_name version proto go host port max_connections ping_interval ping_max http_host
-    http_port http_base_path https_port auth_timeout max_control_line max_payload max_pending cluster gateway leaf mqtt
-    websocket jetstream tls_timeout write_deadline start now uptime mem cores gomaxprocs cpu connections
-    total_connections routes remotes leafnodes in_msgs out_msgs in_bytes out_bytes slow_consumers subscriptions
-    http_req_stats config_load_time system_account ocsp_peer_cache`),
   '/connz': words('server_id now num_connections total offset limit connections'),
-  '/routez': words('server_id server_name now num_routes routes'),
-  '/subsz': words(
-    'num_subscriptions num_cache num_inserts num_removes num_matches cache_hit_rate max_fanout avg_fanout',
-  ),
-  '/subscriptionsz': words(
-    'num_subscriptions num_cache num_inserts num_removes num_matches cache_hit_rate max_fanout avg_fanout',
-  ),
-  '/accountz': words('server_id now system_account accounts'),
-  '/accstatz': words('server_id now account_statz'),
-  '/gatewayz': words('server_id now outbound_gateways inbound_gateways'),
-  '/leafz': words('server_id now leafnodes leafs'),
   '/jsz': words(`server_id now disabled config memory storage reserved_memory reserved_storage accounts ha_assets api
     streams consumers messages bytes`),
 };
@@ -43,18 +27,6 @@ contract(
         const response = await get(path);
         expect([response.status, response.headers.get('content-type')]).toEqual([200, 'application/json']);
         expect(Object.keys((await response.json()) as object)).toEqual(expected);
-      });
-
-      it('/ links to the others', async () => {
-        const response = await get('/');
-        expect(response.headers.get('content-type')).toContain('text/html');
-        const page = await response.text();
-        for (const path of ['varz', 'connz', 'subsz', 'routez', 'accountz', 'healthz'])
-          expect(page).toContain(`./${path}`);
-      });
-
-      it("/subsz counts at least the STAN server's internal subscriptions", async () => {
-        expect((await json('/subsz'))['num_subscriptions']).toBeGreaterThanOrEqual(7);
       });
     });
 
@@ -99,7 +71,6 @@ contract(
         ['/connz?limit=ten', `Error decoding int for 'limit': strconv.Atoi: parsing "ten": invalid syntax`],
         ['/connz?auth=maybe', `Error decoding boolean for 'auth': strconv.ParseBool: parsing "maybe": invalid syntax`],
         ['/connz?state=half', 'Error decoding state for half'],
-        ['/accountz?acc=nobody', 'Account nobody does not exist'],
       ])('%s returns 400 with the reason', async (path, reason) => {
         const response = await get(path);
         expect([response.status, await response.text()]).toEqual([400, reason]);

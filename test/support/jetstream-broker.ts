@@ -79,7 +79,8 @@ export function createJetStreamMonitor(monitoringUrls: () => readonly string[], 
   };
   const ofAll = (path: string) => Promise.all(monitoringUrls().map((url) => get(url, path)));
   const stream = async (subject: string): Promise<StreamDetail | undefined> => {
-    const names = (await ofAll('/varz')) as { server_name: string }[];
+    // The embedded broker has no `/varz`.
+    const names = (monitoringUrls().length > 1 ? await ofAll('/varz') : []) as { server_name: string }[];
     const responses = (await ofAll('/jsz?streams=1&consumers=1&config=1')) as {
       account_details?: { stream_detail?: StreamDetail[] }[];
     }[];

@@ -1,5 +1,5 @@
 import type { ConnectionStats, SubscriptionStats } from '../nats/nats-stats.js';
-import { paginate, textPage, uptime } from './view.js';
+import { jsonPage, paginate, textPage, uptime } from './view.js';
 import type { MonitoringView, Page } from './view.js';
 
 const defaultLimit = 1_024;
@@ -26,12 +26,18 @@ const orders: ReadonlyMap<string, Compare> = new Map<string, Compare>([
   ['rtt', (one, other) => one.id - other.id],
 ]);
 
-/**
- * The NATS connections. Source: nats-server 2.9.24 server/monitor.go Connz.
- * @throws QueryError
- */
-export function connz(view: MonitoringView, query: URLSearchParams): object {
-  const { serverId, connections } = view.natsStats;
+/** The NATS connections. Source: nats-server 2.9.24 server/monitor.go Connz. */
+export function connz(view: MonitoringView, query: URLSearchParams): Page {
+  try {
+    return jsonPage(listConnections(view, query));
+  } catch (error) {
+    if (error instanceof QueryError) return textPage(400, error.message);
+    throw error;
+  }
+}
+
+function listConnections(view: MonitoringView, query: URLSearchParams): object {
+  const { serverId, connectionStats: connections } = view.nats;
   const order = getComparator(query.get('sort') ?? '');
   const shown = parseDetails(query);
   const offset = Math.max(parseNumber(query, 'offset'), 0);
@@ -135,71 +141,15 @@ function detail(cid: number, { subject, queue, sid, delivered, maxMessages }: Su
   };
 }
 
-/** Without configured accounts, every client is in `$G`. */
-const globalAccount = '$G';
-const systemAccount = '$SYS';
-
-/**
- * Source: nats-server 2.9.24 server/monitor.go Accountz.
- * @throws QueryError
- */
-export function accountz(view: MonitoringView, query: URLSearchParams): object {
-  const { serverId } = view.natsStats;
-  const head = { server_id: serverId, now: view.now, system_account: systemAccount };
-  const name = query.get('acc') ?? '';
-  if (name === '') return { ...head, accounts: [systemAccount, globalAccount] };
-  if (name !== globalAccount && name !== systemAccount) throw new QueryError(`Account ${name} does not exist`);
-  return { ...head, account_detail: describeAccount(view, name) };
-}
-
-function describeAccount(view: MonitoringView, name: string): object {
-  const { startedMs, connections, subjects } = view.natsStats;
-  const isGlobal = name === globalAccount;
-  return {
-    account_name: name,
-    update_time: new Date(startedMs).toISOString(),
-    expired: false,
-    complete: true,
-    jetstream_enabled: false,
-    leafnode_connections: 0,
-    client_connections: isGlobal ? connections.length : 0,
-    subscriptions: isGlobal ? subjects.subscriptions : 0,
-    ...(!isGlobal && { is_system: true }),
-  };
-}
-
-/**
- * Source: nats-server 2.9.24 server/monitor.go AccountStatz.
- * @throws QueryError
- */
-export function accstatz(view: MonitoringView, query: URLSearchParams): object {
-  const { serverId, connections, totalConnections, traffic, slowConsumers } = view.natsStats;
-  const isListed = parseFlag(query, 'unused') || connections.length > 0;
-  const account = {
-    acc: globalAccount,
-    conns: connections.length,
-    leafnodes: 0,
-    total_conns: totalConnections,
-    sent: { msgs: traffic.outMessages, bytes: traffic.outBytes },
-    received: { msgs: traffic.inMessages, bytes: traffic.inBytes },
-    slow_consumers: slowConsumers,
-  };
-  return { server_id: serverId, now: view.now, account_statz: isListed ? [account] : [] };
-}
-
 /** An invalid query; the response is 400 with the reason. */
-export class QueryError extends Error {
-  get page(): Page {
-    return textPage(400, this.message);
-  }
-}
+class QueryError extends Error {}
 
 const flags: ReadonlyMap<string, boolean> = new Map([
   ...['1', 't', 'T', 'TRUE', 'true', 'True'].map((text) => [text, true] as const),
   ...['0', 'f', 'F', 'FALSE', 'false', 'False'].map((text) => [text, false] as const),
 ]);
 
-export function parseFlag(query: URLSearchParams, name: string): boolean {
+function parseFlag(query: URLSearchParams, name: string): boolean {
   const text = query.get(name) ?? '';
   if (text === '') return false;
   const value = flags.get(text);
@@ -210,7 +160,7 @@ export function parseFlag(query: URLSearchParams, name: string): boolean {
 }
 
 /** 0 if it is not given. */
-export function parseNumber(query: URLSearchParams, name: string): number {
+function parseNumber(query: URLSearchParams, name: string): number {
   const text = query.get(name) ?? '';
   if (text === '') return 0;
   if (/^[+-]?\d+$/.test(text)) return Number(text);
