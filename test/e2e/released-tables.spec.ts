@@ -93,28 +93,21 @@ describe('event store tables from an earlier release', () => {
     });
   });
 
-  it('give the same results with and without the parked-event marks that the start adds', async () => {
+  it('report a gap, and then the parked event as due, with the marks that the start adds', async () => {
     const database = await databaseWith('event-store/1.sql');
     const ticket = { consumer: 'orders', stream: 'ticket', key: '7', version: 3 };
     const sinceMs = 1_766_022_335_000;
     const gap = { consumer: 'orders', stream: 'ticket', key: '7', expected: 2, parked: 1, sinceMs };
-    // Releases that do not know the marks work on the same tables.
-    const countVersion = (version: number) => database.query('UPDATE nestjs_stan.versions SET version = $1', [version]);
-    for (const migrate of ['check', 'auto'] as const) {
-      const store = new PostgresEventStore(database.sql, { migrate });
-      await store.prepare();
-      const readParked = async () => [
-        await store.gaps(['orders'], sinceMs),
-        await store.dueParked(['orders'], Date.now(), 10),
-      ];
-      expect(await readParked()).toEqual([[gap], []]);
-      expect(await store.parkedByStream(['orders'])).toEqual([{ stream: 'ticket', parked: 1, sinceMs }]);
-      await countVersion(2);
-      expect(await readParked()).toEqual([[], [ticket]]);
-      await countVersion(1);
-    }
-    const { rows } = await database.query('SELECT due FROM nestjs_stan.parked');
-    expect(rows).toEqual([{ due: true }]);
+    const store = new PostgresEventStore(database.sql, { migrate: 'auto' });
+    await store.prepare();
+    const readParked = async () => [
+      await store.gaps(['orders'], sinceMs),
+      await store.dueParked(['orders'], Date.now(), 10),
+    ];
+    expect(await readParked()).toEqual([[gap], []]);
+    expect(await store.parkedByStream(['orders'])).toEqual([{ stream: 'ticket', parked: 1, sinceMs }]);
+    await database.query('UPDATE nestjs_stan.versions SET version = 2');
+    expect(await readParked()).toEqual([[], [ticket]]);
   });
 
   it('keep the marks of parked events that are due when the marks are added', async () => {

@@ -21,16 +21,16 @@ const migrations: readonly ((schema: string) => readonly string[])[] = [
 /** The migration that this version of the package needs. */
 export const newestMigration = migrations.length;
 
-/** The index on the `due` marks. It is created last, so its presence means that the marks are reliable. */
-export const marksIndex = 'parked_due';
+/** The index on the `due` marks. It is created after them, so its presence means that they are complete. */
+const marksIndex = 'parked_due';
 
 /** The secondary indexes. Without them the store works, only slower. */
 export const indexNames: readonly string[] = ['inbox_handled_at', 'parked_early', marksIndex];
 
 /**
  * Statements that create missing indexes, the `digest` of an entity's events, and a `due` mark on parked events whose
- * predecessor has been applied, so that the sweep reads only those. They have no migration number: a trigger maintains the marks,
- * and a digest names its version, so older releases work beside them. A handler with `version` needs the column `digest`.
+ * predecessor has been applied, so that the sweep reads only those. They have no migration number: stored schemas have number 1
+ * with and without them. A handler with `version` needs both columns; `digest` comes last, so the start checks only that.
  */
 export function markStatements(schema: string): string[] {
   const name = quoted(schema);

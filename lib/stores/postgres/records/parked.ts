@@ -7,7 +7,6 @@ import type {
   ParkedStream,
 } from '../../../core/store/event-store.js';
 import { scanTimeoutMs } from '../../../core/store/store-timeout.js';
-import type { SqlRow } from '../transactions/adapter.js';
 import { getCells, parkedColumns, toEntity, toGap, toParkedEvent, toPlaceholders, toStream } from '../rows.js';
 import type { StoreSql } from '../transactions/store-sql.js';
 import type { Tables } from './tables.js';
@@ -18,7 +17,7 @@ import type { PostgresVersions } from './versions.js';
 
 /** The table `parked`: early events that wait for their predecessor. */
 export class PostgresParked<Tx> {
-  private isMarked = false;
+  private hasTable = false;
 
   constructor(
     private readonly sql: StoreSql<Tx>,
@@ -101,19 +100,16 @@ export class PostgresParked<Tx> {
     const values: unknown[] = [Math.round(now), limit, ...consumers, ...exceptSubjects];
     const names = consumers.map((_, index) => `(CAST($${index + 3} AS text))`);
     const others = toPlaceholders(exceptSubjects, consumers.length + 3);
-    const wheres = [
-      ...['p.consumer = names.consumer', 'p.not_before <= $1', 'p.version <= v.version + 1'],
-      ...(exceptSubjects.length === 0 ? [] : [`p.channel NOT IN (${others})`]),
-    ];
-    const rows = await this.queryParked(
-      // One ordered index scan per consumer. It takes no locks, because `takeParked()` skips locked rows.
-      (isMarked) => `SELECT due.* FROM (VALUES ${names.join(', ')}) AS names (consumer) CROSS JOIN LATERAL (
-         SELECT p.consumer, p.stream, p.key, p.version FROM ${schema}.parked AS p
-           JOIN ${schema}.versions AS v ON v.consumer = p.consumer AND v.stream = p.stream AND v.key = p.key
-          WHERE ${[...(isMarked ? ['p.due'] : []), ...wheres].join(' AND ')}
-          ORDER BY p.not_before LIMIT $2) AS due LIMIT $2`,
-      values,
-    );
+    // One ordered index scan per consumer. It takes no locks, because `takeParked()` skips locked rows.
+    const text = `
+      SELECT due.* FROM (VALUES ${names.join(', ')}) AS names (consumer) CROSS JOIN LATERAL (
+        SELECT p.consumer, p.stream, p.key, p.version FROM ${schema}.parked AS p
+          JOIN ${schema}.versions AS v ON v.consumer = p.consumer AND v.stream = p.stream AND v.key = p.key
+         WHERE p.due AND p.consumer = names.consumer AND p.not_before <= $1 AND p.version <= v.version + 1
+           ${exceptSubjects.length === 0 ? '' : `AND p.channel NOT IN (${others})`}
+         ORDER BY p.not_before LIMIT $2) AS due
+       LIMIT $2`;
+    const rows = await this.sql.poll((query) => query(text, values));
     return rows.map(toEntity);
   }
 
@@ -160,22 +156,20 @@ export class PostgresParked<Tx> {
     if (consumers.length === 0) return [];
     const { schema } = this.sql;
     const ofEntity = 'o.consumer = p.consumer AND o.stream = p.stream AND o.key = p.key';
-    const rows = await this.queryParked(
-      // Groups the old events first, so each entity is looked up once. A self-join is quadratic in an entity's events, and
-      // without `LIMIT 1` Postgres may read all versions.
-      (isMarked) => `SELECT p.consumer, p.stream, p.key, v.version + 1 AS expected, entity.parked, p.parked_at
-         FROM (
-          SELECT consumer, stream, key, min(parked_at) AS parked_at FROM ${schema}.parked
-           WHERE ${isMarked ? 'NOT due AND ' : ''}consumer IN (${toPlaceholders(consumers, 2)}) AND parked_at <= $1
-           GROUP BY consumer, stream, key ORDER BY min(parked_at)) AS p
-        CROSS JOIN LATERAL (SELECT o.version FROM ${schema}.versions AS o WHERE ${ofEntity} LIMIT 1) AS v
-        CROSS JOIN LATERAL (
-          SELECT count(*) AS parked, min(o.version) AS lowest FROM ${schema}.parked AS o WHERE ${ofEntity}) AS entity
-        WHERE entity.lowest > v.version + 1
-        ORDER BY p.parked_at LIMIT 10000`,
-      [Math.round(parkedBefore), ...consumers],
-      { timeoutMs: scanTimeoutMs },
-    );
+    // Groups the old events first, so each entity is looked up once. A self-join is quadratic in an entity's events, and
+    // without `LIMIT 1` Postgres may read all versions.
+    const text = `
+      SELECT p.consumer, p.stream, p.key, v.version + 1 AS expected, entity.parked, p.parked_at
+        FROM (
+         SELECT consumer, stream, key, min(parked_at) AS parked_at FROM ${schema}.parked
+          WHERE NOT due AND consumer IN (${toPlaceholders(consumers, 2)}) AND parked_at <= $1
+          GROUP BY consumer, stream, key ORDER BY min(parked_at)) AS p
+       CROSS JOIN LATERAL (SELECT o.version FROM ${schema}.versions AS o WHERE ${ofEntity} LIMIT 1) AS v
+       CROSS JOIN LATERAL (
+         SELECT count(*) AS parked, min(o.version) AS lowest FROM ${schema}.parked AS o WHERE ${ofEntity}) AS entity
+       WHERE entity.lowest > v.version + 1
+       ORDER BY p.parked_at LIMIT 10000`;
+    const rows = await this.sql.poll((query) => query(text, [Math.round(parkedBefore), ...consumers]), scanTimeoutMs);
     return rows.map(toGap);
   }
 
@@ -183,15 +177,17 @@ export class PostgresParked<Tx> {
     if (consumers.length === 0) return [];
     const part = (filter: string): string =>
       `SELECT stream, count(*) AS parked, min(parked_at) AS since FROM ${this.sql.schema}.parked
-        WHERE ${filter}consumer IN (${toPlaceholders(consumers, 1)}) GROUP BY stream`;
-    const rows = await this.queryParked(
-      // Each half is an index-only scan, so no payload is read.
-      (isMarked) => `SELECT stream, sum(parked) AS parked, min(since) AS since
-         FROM (${isMarked ? `${part('due AND ')} UNION ALL ${part('NOT due AND ')}` : part('')}) AS parts
-        GROUP BY stream ORDER BY stream`,
-      [...consumers],
-      { mayLackTable: true },
-    );
+        WHERE ${filter} AND consumer IN (${toPlaceholders(consumers, 1)}) GROUP BY stream`;
+    // Each half is an index-only scan, so no payload is read.
+    const text = `
+      SELECT stream, sum(parked) AS parked, min(since) AS since
+        FROM (${part('due')} UNION ALL ${part('NOT due')}) AS parts
+       GROUP BY stream ORDER BY stream`;
+    const rows = await this.sql.poll(async (query) => {
+      // A service polls even if it has never needed the tables, and Postgres would log an error each time.
+      this.hasTable ||= await this.tables.hasParked(query);
+      return this.hasTable ? query(text, [...consumers]) : [];
+    });
     return rows.map(toStream);
   }
 
@@ -203,19 +199,5 @@ export class PostgresParked<Tx> {
       [consumer, stream, key],
     );
     return rows.length;
-  }
-
-  /** Runs a query that is faster if the `due` marks exist. */
-  private queryParked(
-    text: (isMarked: boolean) => string,
-    values: readonly unknown[],
-    { timeoutMs, mayLackTable = false }: { readonly timeoutMs?: number; readonly mayLackTable?: boolean } = {},
-  ): Promise<readonly SqlRow[]> {
-    return this.sql.poll(async (query) => {
-      this.isMarked ||= await this.tables.hasMarks(query);
-      // A service polls even if it has never needed the tables, and Postgres would log an error each time.
-      if (!this.isMarked && mayLackTable && !(await this.tables.hasParked(query))) return [];
-      return query(text(this.isMarked), values);
-    }, timeoutMs);
   }
 }

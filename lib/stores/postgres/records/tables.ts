@@ -6,7 +6,6 @@ import { DatabaseError, insufficientPrivilege } from '../database-error.js';
 import {
   indexNames,
   markStatements,
-  marksIndex,
   migrationLock,
   migrationStatements,
   newestMigration,
@@ -30,11 +29,6 @@ export class Tables<Tx> {
   /** @throws StoreSchemaError if a table is missing, or a newer release has changed the tables */
   async check(): Promise<void> {
     await this.sql.transaction((tx) => this.assertMigrated(tx)).catch((error: unknown) => this.explain(error));
-  }
-
-  /** Whether the `due` marks on parked events exist. */
-  hasMarks(query: Query): Promise<boolean> {
-    return this.hasIndexes(query, [marksIndex]);
   }
 
   /** Returns the error for a table `versions` without the column `digest`. */
