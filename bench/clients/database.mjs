@@ -17,7 +17,7 @@ export async function openDatabase(library, url, schema) {
     ...db,
     async createStore() {
       const stores = await import('nestjs-stan/postgres');
-      // `fromPg()` takes the option itself, which a `--control` of 2.0.0 requires.
+      // `fromPg()` takes the option itself.
       const prepare = isPipelined && name !== 'pg' ? { prepare: true } : {};
       return new stores.PostgresEventStore(db.createAdapter(stores), { schema, ...prepare });
     },

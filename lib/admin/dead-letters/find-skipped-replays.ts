@@ -11,7 +11,7 @@ export async function findSkippedReplays(
 ): Promise<Map<number, ReplaySkipReason>> {
   if (acked.length === 0) return new Map();
   const { instances } = await context.instances.query({ subject: replaySubject(queue), sequences: [] });
-  const reported = instances.flatMap(({ ackedReplays = [] }) => ackedReplays).flatMap(({ skipped = [] }) => skipped);
+  const reported = instances.flatMap(({ ackedReplays = [] }) => ackedReplays).flatMap(({ skipped }) => skipped);
   const reasons = new Map(
     reported.map(({ service, subject, sequence, reason }) => [`${service} ${subject} ${sequence}`, reason]),
   );

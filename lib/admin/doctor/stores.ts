@@ -32,7 +32,7 @@ export function checkOverdueSchedules({
   databaseFlags = ['--database URL'],
 }: Snapshot): Observation[] {
   const advice =
-    'check that an instance of release 3 or later is running and can reach the broker; if the service was renamed, move them ' +
+    'check that an instance is running and can reach the broker; if the service was renamed, move them ' +
     'as docs/reference/outbox.md#renaming-a-service describes';
   return overdueSchedules.map(({ service, count, dueAtMs }) => {
     const command = ['nestjs-stan schedules list', ...databaseFlags, formatShellOption('service', service)].join(' ');

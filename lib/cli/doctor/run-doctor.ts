@@ -18,8 +18,7 @@ interface DoctorOptions extends ConnectionFlags {
   readonly schema: string;
   readonly watch?: number;
   readonly json?: boolean;
-  /** `warn` is an alias of `warning`. */
-  readonly failOn: 'warn' | 'warning' | 'error';
+  readonly failOn: 'warning' | 'error';
 }
 
 /** Runs `nestjs-stan doctor`: reports current and imminent problems, each with a remedy. */
@@ -38,8 +37,8 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--json', 'print JSON; with --watch, one line per refresh')
     .addOption(
       new Option('--fail-on <severity>', 'exit with 1 at this severity or above')
-        .choices(['warn', 'warning', 'error'])
-        .default('warn'),
+        .choices(['warning', 'error'])
+        .default('warning'),
     );
   onRun(program, (options: DoctorOptions, command: typeof program) =>
     withAdmin(options, io, (admin) => watch(io, options.watch, () => check(admin, options, typedFlags(command), io))),
