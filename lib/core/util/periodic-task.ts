@@ -7,7 +7,7 @@ import type { Clock, ClockTimer } from './clock.js';
 export class PeriodicTask {
   private timer: Pick<ClockTimer, 'cancel'> | undefined;
   private started = false;
-  private current: { readonly sinceMs: number; readonly done: Promise<void> } | undefined;
+  private current: Promise<void> | undefined;
 
   constructor(private readonly options: PeriodicTaskOptions) {
     options.signal?.addEventListener('abort', () => this.stop(), { once: true });
@@ -15,11 +15,6 @@ export class PeriodicTask {
 
   get isStarted(): boolean {
     return this.started;
-  }
-
-  /** How long the current asynchronous run has taken, to detect one that hangs; 0 between runs. */
-  get runningForMs(): number {
-    return this.current === undefined ? 0 : this.options.clock.nowMs() - this.current.sinceMs;
   }
 
   /** The first run follows after one interval. Does nothing if the task is already started. */
@@ -43,7 +38,7 @@ export class PeriodicTask {
 
   /** Resolves once the current run has ended. Never rejects. */
   whenIdle(): Promise<void> {
-    return this.current?.done ?? Promise.resolve();
+    return this.current ?? Promise.resolve();
   }
 
   private schedule(): void {
@@ -60,19 +55,17 @@ export class PeriodicTask {
   }
 
   private run(): void {
-    const { clock, run, onError = () => undefined } = this.options;
+    const { run, onError = () => undefined } = this.options;
     this.cancelTimer();
-    const sinceMs = clock.nowMs();
     try {
       const result = run();
       if (result instanceof Promise) {
         // The run may have restarted the task before its first `await`.
         this.cancelTimer();
-        const done = result.then(undefined, onError).then(() => {
+        this.current = result.then(undefined, onError).then(() => {
           this.current = undefined;
           this.schedule();
         });
-        this.current = { sinceMs, done };
       }
     } catch (error) {
       onError(error);

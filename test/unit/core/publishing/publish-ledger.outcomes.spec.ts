@@ -112,13 +112,15 @@ describe('an attempt that fails', () => {
 
 describe('a reply that arrives after the publish has settled', () => {
   it('is ignored, whether it is an ack or a rejection', async () => {
-    const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000 });
+    const harness = await LedgerHarness.connected({ publishTimeoutMs: 1_000, maxPublishInFlight: 2 });
     const [first, second] = harness.publishAll('a', 'b');
     harness.clock.advanceSync(1_000);
     harness.attemptAt('a').refuse(refusal);
     harness.attemptAt('b').ack();
     expect([first?.timesReported, second?.timesReported]).toEqual([1, 1]);
-    expect(harness.ledger).toMatchObject({ pendingCount: 0, pendingBytes: 0, inFlightCount: 0 });
+    expect(harness.ledger).toMatchObject({ pendingCount: 0, pendingBytes: 0 });
+    harness.publishAll('c', 'd', 'e');
+    expect(harness.openTexts, 'the window is as large as before').toEqual(['c', 'd']);
   });
 });
 

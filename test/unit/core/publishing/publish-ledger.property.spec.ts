@@ -135,7 +135,15 @@ class Play {
     const unacked = new Set(this.harness.sent.filter((name) => !settled.has(name)));
     // A stalled subject may exceed the window when it recovers.
     if (this.subjectCount === 1) expect(unacked.size).toBeLessThanOrEqual(windowSize);
-    expect(this.harness.ledger.inFlightCount).toBe(unacked.size);
+  }
+
+  /** Call it once all publishes are settled. A closed ledger fails new publishes instead of sending them. */
+  expectEmptyWindow(): void {
+    const { harness } = this;
+    for (const type of ['restoreTransport', 'restoreSession', 'resumeReplies'] as const) this.take({ type });
+    const before = harness.sent.length;
+    for (let count = 0; count <= windowSize; count += 1) harness.publish('extra', { subject: this.getSubject(0) });
+    expect(harness.sent.length - before).toBe(harness.ledger.pendingCount === 0 ? 0 : windowSize);
   }
 }
 
@@ -177,7 +185,7 @@ it.each([
         await nextTurn();
         expect(harness.reported).toHaveLength(play.published);
         expect(harness.reported.every(({ timesReported }) => timesReported === 1)).toBe(true);
-        expect(harness.ledger).toMatchObject({ pendingCount: 0, pendingBytes: 0, inFlightCount: 0 });
+        expect(harness.ledger).toMatchObject({ pendingCount: 0, pendingBytes: 0 });
         for (const { name, receipt, error } of harness.reported) {
           expect(receipt === undefined).toBe(error !== undefined);
           if (receipt !== undefined) expect(play.acked.has(name)).toBe(true);
@@ -185,6 +193,7 @@ it.each([
           if (error !== undefined && play.acked.has(name)) expect(error).toMatchObject({ mayBeStored: true });
         }
         for (let index = 0; index < subjectCount; index += 1) expectOrder(play, play.getSubject(index));
+        play.expectEmptyWindow();
       }),
       modelRuns(500),
     );

@@ -106,7 +106,6 @@ describe('the in-flight window', () => {
     expect(harness.openTexts).toEqual(['a', 'c']);
     harness.attemptAt('a').ack();
     expect(harness.openTexts).toEqual(['c', 'd']);
-    expect(harness.ledger.inFlightCount).toBe(2);
   });
 
   it('also sends one per rejection and per timeout', async () => {

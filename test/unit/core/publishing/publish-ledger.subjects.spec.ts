@@ -78,7 +78,7 @@ describe('a subject that gets no acks', () => {
   });
 
   it('times out while publishes to other subjects are stored', async () => {
-    const harness = await connected({ publishTimeoutMs: 5_000 });
+    const harness = await connected({ publishTimeoutMs: 5_000, maxPublishInFlight: 2 });
     const lost = harness.publish('a', dead);
     for (let turn = 0; turn < 20; turn += 1) {
       harness.publish(`c${turn}`);
@@ -88,8 +88,9 @@ describe('a subject that gets no acks', () => {
     expect(lost.error?.code).toBe('STAN_PUBLISH_TIMEOUT');
     expect(harness.reported.filter(({ error }) => error === undefined)).toHaveLength(20);
     expect(harness.ledger.pendingCount).toBe(0);
-    expect(harness.ledger.inFlightCount).toBe(0);
     expect(harness.ledger.pendingBytes).toBe(0);
+    harness.publishAll('x', 'y', 'z');
+    expect(harness.sent.slice(-2), 'the window is as large as before').toEqual(['x', 'y']);
   });
 });
 
