@@ -19,25 +19,39 @@ const sweepMs = 20;
 
 describe('an outbox that a release left in Postgres', () => {
   const postgres = usePostgres();
+  const restore = async (file: string, migrate: 'check' | 'auto') => {
+    await postgres.pool.query(read(file));
+    cleanUpAfterTest(() => postgres.pool.query('DROP SCHEMA nestjs_stan CASCADE'));
+    return new PostgresEventStore(fromPg(postgres.pool), { migrate, sweepMs });
+  };
 
   it.each(['check', 'auto'] as const)('is published whole and in order: format 1, migrate %s', async (migrate) => {
-    await postgres.pool.query(read('1.sql'));
-    cleanUpAfterTest(() => postgres.pool.query('DROP SCHEMA nestjs_stan CASCADE'));
-    await expectPublished(new PostgresEventStore(fromPg(postgres.pool), { migrate, sweepMs }));
+    await expectPublished(await restore('outbox/1.sql', migrate));
+  });
+
+  it.each(['check', 'auto'] as const)('continues the schedules of 3.0.0: migrate %s', async (migrate) => {
+    await expectSchedulesToContinue(await restore('outbox-schedules/1.sql', migrate));
   });
 });
 
 describeWithMongo('an outbox that a release left in MongoDB', () => {
   const mongo = useMongo();
-
-  it('is published whole and in order: format 1', async () => {
+  const restore = async (file: string) => {
     const database = mongo.client.db(mongo.database());
-    for (const { name, indexes, documents } of JSON.parse(read('1.json'))) {
+    for (const { name, indexes, documents } of JSON.parse(read(file))) {
       const collection = await database.createCollection(name);
       if (indexes.length > 0) await collection.createIndexes(indexes);
       if (documents.length > 0) await collection.insertMany(BSON.EJSON.deserialize(documents, { relaxed: false }));
     }
-    await expectPublished(new MongoEventStore(fromMongo(mongo.client, database.databaseName), { sweepMs }));
+    return new MongoEventStore(fromMongo(mongo.client, database.databaseName), { sweepMs });
+  };
+
+  it('is published whole and in order: format 1', async () => {
+    await expectPublished(await restore('outbox/1.json'));
+  });
+
+  it('continues the schedules of 3.0.0', async () => {
+    await expectSchedulesToContinue(await restore('outbox-schedules/1.json'));
   });
 });
 
@@ -96,6 +110,58 @@ async function expectPublished(store: StanEventStore): Promise<void> {
   expect(inOrder('o-2')).toEqual(['with-headers', 'binary', 'after-binary', 'delayed']);
 }
 
+async function expectSchedulesToContinue(store: StanEventStore): Promise<void> {
+  const broker = await StanBroker.start({ port: 0 });
+  cleanUpAfterTest(() => broker.close());
+  const received: { data: unknown; dueAt?: string; id?: string; key?: string; tenant?: string }[] = [];
+  const listener = listenerFor('report.due', {}, (data, context) => {
+    const { id, key, tenant } = Object.fromEntries(context.getHeaders());
+    received.push({ data, dueAt: context.getDueAt()?.toISOString(), id, key, tenant });
+  });
+  const options = { service: 'reports', store, outbox: true };
+  const outbox = (await startServiceApp(broker, { controllers: [listener], options })).app.get(StanOutbox);
+  const receive = async (count: number) => {
+    await eventually(() => expect(received).toHaveLength(count), { timeoutMs: 30_000 });
+    return received.splice(0);
+  };
+
+  // Of the due times since 2021, only the latest is made up.
+  const [{ data, dueAt }] = await receive(1);
+  const ageDays = (Date.now() - Date.parse(dueAt!)) / 86_400_000;
+  expect([data, dueAt?.slice(4), ageDays >= 0 && ageDays < 366]).toEqual([
+    { overdue: true },
+    '-01-01T09:00:00.000Z',
+    true,
+  ]);
+
+  const berlin = { subject: 'report.due', id: 'berlin', cron: '0 9 1 1 *', timeZone: 'Europe/Berlin' };
+  const expectBerlinAt = async (time: string) =>
+    expect(await outbox.getSchedule('report.due', 'berlin')).toMatchObject({ ...berlin, nextDueAt: new Date(time) });
+  await expectBerlinAt('2100-01-01T08:00:00Z');
+  for (const id of ['to-cancel', 'overdue'])
+    expect(await store.transaction((tx) => outbox.cancel(tx, 'report.due', id))).toBe(true);
+  await store.transaction((tx) =>
+    outbox.add(tx, 'report.due', { isNew: true }, { id: 'to-replace', cron: '0 9 1 1 *' }),
+  );
+
+  outbox.followClock({ ...systemClock, epochMs: () => Date.parse('2100-01-02') });
+  const large = { note: 'x'.repeat(600) };
+  expect(await receive(5)).toEqual(
+    expect.arrayContaining(
+      [
+        // 3.0.0 has fired this occurrence, so an inbox may know its id.
+        { data: large, dueAt: '2099-01-01T09:00:00.000Z', id: 'fired@2099-01-01T09:00:00.000Z' },
+        { data: large, dueAt: '2100-01-01T09:00:00.000Z' },
+        { data: { city: 'Köln' }, dueAt: '2100-01-01T08:00:00.000Z', key: 'k-1', tenant: 'Zoë & Co' },
+        { data: { isNew: true }, dueAt: '2100-01-01T09:00:00.000Z' },
+        { data: { delayed: true }, dueAt: '2100-01-01T10:00:00.000Z' },
+      ].map((event) => expect.objectContaining(event)),
+    ),
+  );
+  await expectBerlinAt('2101-01-01T08:00:00Z');
+  expect(await outbox.getSchedule('report.due', 'to-cancel')).toBeUndefined();
+}
+
 function read(file: string): string {
-  return readFileSync(join(import.meta.dirname, '../released/outbox', file), 'utf8');
+  return readFileSync(join(import.meta.dirname, '../released', file), 'utf8');
 }

@@ -4,7 +4,8 @@
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { dependency, entry, main, startMongo, startPostgres, until } from '../0.1.0-4-a533dde/programs/support.mjs';
+import { dependency, entry, main, startMongo, startPostgres, until } from '../support.mjs';
+import { dumpCollections } from '../dump-collections.mjs';
 import { dumpSchema } from '../dump-schema.mjs';
 
 const [, , number] = process.argv;
@@ -17,7 +18,7 @@ async function fillOutbox(store) {
   // Only reserves a port. `add()` accepts the large event as long as the client has not seen the broker's limit.
   const { url, port, clusterId } = await StanBroker.start({ port: 0 }).then((one) => one.close().then(() => one));
   const serializer = { serialize: ({ data }) => (Buffer.isBuffer(data) ? data : JSON.stringify(data)) };
-  const options = { service: 'orders', servers: url, clusterId, store, outbox: true, serializer };
+  const options = { service: 'orders', servers: url, clusterId, store, outbox: true, outboxRelay: true, serializer };
   class App {}
   Module({ imports: [StanModule.forRoot(options)] })(App);
   const app = await NestFactory.createApplicationContext(App, { logger: false, abortOnError: false });
@@ -40,26 +41,12 @@ async function fillOutbox(store) {
   await app.close();
 }
 
-async function dumpCollections(database) {
-  const { EJSON } = dependency('mongodb').BSON;
-  const dump = [];
-  for (const collection of await database.collections()) {
-    const indexes = (await collection.indexes()).filter(({ name }) => name !== '_id_');
-    const documents = await collection.find({}, { promoteValues: false }).toArray();
-    dump.push({ name: collection.collectionName, indexes, documents: EJSON.serialize(documents, { relaxed: false }) });
-  }
-  dump.sort((one, other) => one.name.localeCompare(other.name));
-  return `${JSON.stringify(dump, undefined, 2)}\n`;
-}
-
 await main(async () => {
-  const { fromPg, PostgresEventStore } = await entry('./postgres');
-  const pool = await startPostgres();
-  await fillOutbox(new PostgresEventStore(fromPg(pool)));
-  writeFileSync(join(import.meta.dirname, `${number}.sql`), await dumpSchema(pool, 'nestjs_stan'));
+  const postgres = await startPostgres();
+  await fillOutbox(postgres.store);
+  writeFileSync(join(import.meta.dirname, `${number}.sql`), await dumpSchema(postgres.pool, 'nestjs_stan'));
 
-  const { fromMongo, MongoEventStore } = await entry('./mongodb');
-  const client = await startMongo();
-  await fillOutbox(new MongoEventStore(fromMongo(client, 'orders')));
-  writeFileSync(join(import.meta.dirname, `${number}.json`), await dumpCollections(client.db('orders')));
+  const mongo = await startMongo();
+  await fillOutbox(mongo.store);
+  writeFileSync(join(import.meta.dirname, `${number}.json`), await dumpCollections(mongo.client.db('orders')));
 });

@@ -119,6 +119,24 @@ describe('schedules that a release stored', () => {
     expect(parseSchedules(toBytes(list))).toEqual(list.schedules);
   });
 
+  it('are parsed completely if 3.0.0 has stored them, and so is its last run', () => {
+    const { 'billing:cron-schedules': stored, jobs } = read('stored-schedules/1-by-3.0.0.json') as Record<
+      string,
+      { data: string; headerText: string }
+    >;
+    const since = '2027-01-09T22:38:48.251Z';
+    const job = { timeZone: 'UTC', noOverlap: false, isOff: false, since, isChanged: false, hasRun: false };
+    expect(parseSchedules(Buffer.from(stored.data))).toEqual([
+      { ...job, subject: 'jobs', expression: '* * * * * *', hasRun: true },
+      { ...job, subject: 'jobs.yearly', expression: '0 9 1 1 *', timeZone: 'Europe/Berlin' },
+      { ...job, subject: 'jobs.off', expression: '0 2 * * *', isOff: true },
+    ]);
+    expect(parseCronEvent({ ...jobs, timestampNs: 0 }, { expression: '* * * * * *', timeZone: 'UTC' })).toEqual({
+      timeMs: Date.parse('2027-01-09T22:38:50Z'),
+      isOfOtherSchedule: false,
+    });
+  });
+
   it('resume from the position in a manual run', () => {
     const event = { headerText: manualRun.headerText!, timestampNs: 0 };
     expect(parseCronEvent(event, { expression: '0 2 * * *', timeZone: 'Europe/Berlin' })).toEqual({

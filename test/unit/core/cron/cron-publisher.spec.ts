@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { encodeManualRun } from '../../../../lib/core/cron/cron-event.js';
 import { CronPublisher } from '../../../../lib/core/cron/cron-publisher.js';
@@ -243,7 +244,7 @@ describe('CronPublisher', () => {
       expect(service.published).toEqual([]);
     });
 
-    it('repeats no run of 1.0.5, which drops the positions, but makes up the next missed time', async () => {
+    it('repeats no run if the stored list has no positions, but makes up the next missed time', async () => {
       const { service, start } = await runAndExpire(1.5 * minuteMs);
       const { version, schedules } = JSON.parse(String(service.lists.at(-1)));
       service.lists.push(Buffer.from(JSON.stringify({ version, schedules })));
@@ -252,6 +253,19 @@ describe('CronPublisher', () => {
       await service.clock.advance(minuteMs);
       await start();
       expect(service.published).toEqual(['04:00']);
+    });
+
+    it('makes up the latest missed time from the position that 3.0.0 has stored, and keeps its other jobs', async () => {
+      const file = new URL('../../../released/stored-schedules/1-by-3.0.0.json', import.meta.url);
+      const { data } = JSON.parse(readFileSync(file, 'utf8'))['billing:cron-schedules'];
+      const service = new Service();
+      service.lists.push(Buffer.from(data));
+      await service.start({ expression: '* * * * * *', maxAgeMs: 500 });
+      expect(service.published).toEqual(['00:01']);
+      expect(JSON.parse(String(service.lists.at(-1)))).toEqual({
+        ...JSON.parse(data),
+        positionsMs: { jobs: service.clock.epochMs() },
+      });
     });
   });
 
