@@ -20,7 +20,7 @@ export class SequenceRanges {
   }
 
   has(sequence: number): boolean {
-    return (this.ranges[this.findIndex(sequence)]?.from ?? Infinity) <= sequence;
+    return (this.ranges[findRangeIndex(this.ranges, sequence)]?.from ?? Infinity) <= sequence;
   }
 
   add(from: number, to = from): void {
@@ -30,7 +30,7 @@ export class SequenceRanges {
       last.to = to;
       return;
     }
-    const start = this.findIndex(from - 1);
+    const start = findRangeIndex(this.ranges, from - 1);
     let end = start;
     while ((ranges[end]?.from ?? Infinity) <= to + 1) end += 1;
     const joined = { from: Math.min(from, ranges[start]?.from ?? from), to: Math.max(to, ranges[end - 1]?.to ?? to) };
@@ -40,11 +40,15 @@ export class SequenceRanges {
     this.forgottenTo = Math.max(this.forgottenTo, forgotten.at(-1)?.to ?? 0);
   }
 
+  list(): SequenceRange[] {
+    return this.listPresent({ from: 0, to: Infinity });
+  }
+
   /** The parts of a range that are in the set. */
   listPresent({ from, to }: SequenceRange): SequenceRange[] {
     if (from > to) return [];
     return this.ranges
-      .slice(this.findIndex(from), this.findIndex(to) + 1)
+      .slice(findRangeIndex(this.ranges, from), findRangeIndex(this.ranges, to) + 1)
       .filter((range) => range.from <= to)
       .map((range) => ({ from: Math.max(from, range.from), to: Math.min(to, range.to) }));
   }
@@ -65,18 +69,18 @@ export class SequenceRanges {
     }
     return next > to ? missing : [...missing, { from: next, to }];
   }
+}
 
-  /** The first range that ends at the sequence or after it. */
-  private findIndex(sequence: number): number {
-    let low = 0;
-    let high = this.ranges.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.ranges[middle]?.to ?? 0) < sequence) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+/** The index of the first range that ends at the sequence or after it. The ranges must be sorted. */
+export function findRangeIndex(ranges: readonly SequenceRange[], sequence: number): number {
+  let low = 0;
+  let high = ranges.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ranges[middle]?.to ?? 0) < sequence) low = middle + 1;
+    else high = middle;
   }
+  return low;
 }
 
 export const maxRanges = 4_096;
@@ -97,7 +101,7 @@ export function toRanges(sequences: readonly number[]): SequenceRange[] {
 
 /** Each range as its distance from the previous one and its length, which takes a few bytes. */
 export function encodeRanges(ranges: readonly SequenceRange[]): number[] {
-  const merged = SequenceRanges.from(ranges).listPresent({ from: 0, to: Infinity });
+  const merged = SequenceRanges.from(ranges).list();
   return merged.flatMap(({ from, to }, index) => [from - (merged[index - 1]?.to ?? 0), to - from]);
 }
 

@@ -1,3 +1,5 @@
+import { findRangeIndex } from '../../reports/sequence-ranges.js';
+
 /** A sequence of the channel and when the server stored it: together they always identify one message. */
 export interface KnownMessage {
   readonly sequence: number;
@@ -31,13 +33,13 @@ export class SettledRanges {
       last.toNs = timestampNs;
       return;
     }
-    const index = this.findIndex(sequence);
+    const index = findRangeIndex(this.ranges, sequence);
     if ((ranges[index]?.from ?? Infinity) <= sequence) return;
     this.insert(index, sequence, timestampNs);
   }
 
   has({ sequence, timestampNs }: KnownMessage): boolean {
-    const range = this.ranges[this.findIndex(sequence)];
+    const range = this.ranges[findRangeIndex(this.ranges, sequence)];
     return range !== undefined && range.from <= sequence && range.fromNs <= timestampNs && timestampNs <= range.toNs;
   }
 
@@ -46,26 +48,13 @@ export class SettledRanges {
    * not settled.
    */
   endOfRun(sequence: number): KnownMessage | undefined {
-    const range = this.ranges[this.findIndex(sequence)];
+    const range = this.ranges[findRangeIndex(this.ranges, sequence)];
     if (range === undefined || range.from > sequence) return undefined;
     return { sequence: range.to, timestampNs: range.toNs };
   }
 
   clear(): void {
     this.ranges.length = 0;
-  }
-
-  /** The first range that ends at the sequence or after it. */
-  private findIndex(sequence: number): number {
-    const { ranges } = this;
-    let low = 0;
-    let high = ranges.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((ranges[middle]?.to ?? 0) < sequence) low = middle + 1;
-      else high = middle;
-    }
-    return low;
   }
 
   private insert(index: number, sequence: number, timestampNs: number): void {
