@@ -1,8 +1,7 @@
 import { spawn } from 'node:child_process';
 import { cpSync, mkdtempSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { versionAbove } from '../../lib/core/errors/installed-version.js';
+import { join } from 'node:path';
+import { readVersion } from '../../lib/core/errors/installed-version.js';
 import type { BrokerRow } from './brokers.js';
 import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { bundleProgram } from './processes/bundle.js';
@@ -105,7 +104,7 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
     { what: `${options.clientId} to listen`, timeoutMs: 90_000 },
   );
   return {
-    nestVersion: versionAbove(dirname(fileURLToPath(nestUrl)), '@nestjs/microservices'),
+    nestVersion: readVersion('@nestjs/microservices', nestUrl),
     started,
     done,
     facts,

@@ -46,12 +46,12 @@ class AppStart {
   }
 
   private async bootstrap(callHooks: () => Promise<void>): Promise<void> {
-    const restores: (() => void)[] = [];
+    const restores = new DisposableStack();
     try {
       // A subclass's hook may depend on any onModuleInit(), and may not be repeatable.
       for (const client of [...this.clients.values()].filter(overridesHook)) {
         await client[hook]();
-        restores.push(disableHook(client));
+        restores.defer(disableHook(client));
       }
       await callHooks();
       this.markRunning();
@@ -59,7 +59,7 @@ class AppStart {
       if (!this.isRunning) await Promise.all([...this.clients.keys()].map((connector) => connector.releaseIfUnused()));
       throw error;
     } finally {
-      for (const restore of restores) restore();
+      restores.dispose();
     }
   }
 

@@ -49,7 +49,7 @@ export class StanMetrics {
   private readonly stateSources: StateSource[];
   private readonly clients: readonly ClientStan[];
   private readonly statuses = new Map<string, StanStatus>();
-  private readonly undo: (() => void)[] = [];
+  private readonly undo = new DisposableStack();
   private stateInFlight: Promise<void> | undefined;
   private parkedInFlight: Promise<void> | undefined;
 
@@ -103,12 +103,12 @@ export class StanMetrics {
       const isStan = serverState.options.connection.driver === undefined;
       this.lags.setSource(server, isStan ? serverState.lagSource : new StanLag({ server }));
     });
-    this.undo.push(() => subscription?.unsubscribe());
+    this.undo.defer(() => subscription?.unsubscribe());
   }
 
   /** Stops listening and takes the metrics out of the registry. Idempotent. */
   close(): void {
-    for (const undo of this.undo.splice(0)) undo();
+    this.undo.dispose();
     this.set.remove();
   }
 
@@ -120,7 +120,7 @@ export class StanMetrics {
     ): void => {
       // The compiler cannot narrow the listener's type for a generic event type.
       server.on(type, listener as never);
-      this.undo.push(() => server.off(type, listener as never));
+      this.undo.defer(() => server.off(type, listener as never));
     };
     const timed = ({ waitedMs, tookMs, ...event }: Timed): void => {
       if (waitedMs !== undefined) deliveryWait.observe(toLabels(event), waitedMs / 1_000);
@@ -140,17 +140,17 @@ export class StanMetrics {
     listen('deliverySkipped', (event) => this.countSkipped(event));
     const parked = (event: EventParkedEvent): void => this.countHandled(event, 'parked');
     server.on('parked', parked);
-    this.undo.push(() => server.off('parked', parked));
+    this.undo.defer(() => server.off('parked', parked));
     const lost = (event: EventsLostEvent): void => this.lags.countLost(event);
     server.on('eventsLost', lost);
-    this.undo.push(() => server.off('eventsLost', lost));
+    this.undo.defer(() => server.off('eventsLost', lost));
     this.watchConnection(server, name);
   }
 
   private watchClient(client: ClientStan, name: string): void {
     const settled = (event: PublishSettledEvent): void => this.countPublish(event);
     client.on('publishSettled', settled);
-    this.undo.push(() => client.off('publishSettled', settled));
+    this.undo.defer(() => client.off('publishSettled', settled));
     this.watchConnection(client, name);
   }
 
@@ -162,7 +162,7 @@ export class StanMetrics {
     );
     for (const { requestListeners } of sources) {
       requestListeners.add(listener);
-      this.undo.push(() => requestListeners.delete(listener));
+      this.undo.defer(() => requestListeners.delete(listener));
     }
   }
 
@@ -173,10 +173,8 @@ export class StanMetrics {
     const emitter: Pick<ServerStan, 'on' | 'off'> = connection as ServerStan;
     emitter.on('sessionLost', lost);
     const subscription = connection.status.subscribe((status) => this.statuses.set(client, status));
-    this.undo.push(
-      () => emitter.off('sessionLost', lost),
-      () => subscription.unsubscribe(),
-    );
+    this.undo.defer(() => emitter.off('sessionLost', lost));
+    this.undo.defer(() => subscription.unsubscribe());
   }
 
   private countHandled(event: HandlerIdentity, outcome: HandledOutcome): void {
