@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { contract, listenerFor } from '../support/contract.js';
 import { freePort } from '../support/free-port.js';
 import { fresh } from '../support/fresh.js';
-import { collectingLogger } from '../support/stan-app.js';
+import { collectingLogger, startUnconnectedClient } from '../support/stan-app.js';
 import type { TcpProxy } from '../support/tcp-proxy.js';
 import { startTcpProxy } from '../support/tcp-proxy.js';
 import { eventually } from '../support/wait.js';
@@ -46,8 +46,12 @@ contract(
     it('F47 fails a client and its pending publishes with a typed error if it never comes up, and leaks no handles', async () => {
       const before = await restingHandles();
       const servers = `nats://127.0.0.1:${await freePort()}`;
-      const connecting = t.client({ servers, reconnect: { firstConnectTimeoutMs: 600, initialDelayMs: 50 } });
-      await expect(connecting).rejects.toMatchObject({ code: 'STAN_CONNECT_FAILED' });
+      const { clusterId, driver } = t.broker;
+      const reconnect = { firstConnectTimeoutMs: 600, initialDelayMs: 50 };
+      const client = startUnconnectedClient({ servers, clusterId, driver, clientId: fresh('publisher'), reconnect });
+      const outcomes = await Promise.allSettled([client.connect(), client.emitAsync(fresh('orders'), 1)]);
+      const failure = { status: 'rejected', reason: { code: 'STAN_CONNECT_FAILED' } };
+      expect(outcomes).toMatchObject([failure, failure]);
       await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 

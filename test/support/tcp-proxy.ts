@@ -33,6 +33,8 @@ export class TcpProxy {
   /** Only open ones, since a test of memory would take the closed sockets for a leak of the library. */
   private readonly clients = new Set<Socket>();
   private bytesToClosedClients = 0;
+  /** What the clients whose connections have closed had sent. */
+  bytesFromClosedClients = 0;
 
   constructor(upstream: () => number) {
     this.upstream = upstream;
@@ -140,6 +142,7 @@ export class TcpProxy {
     client.once('close', () => {
       this.clients.delete(client);
       this.bytesToClosedClients += client.bytesWritten;
+      this.bytesFromClosedClients += client.bytesRead;
     });
     client.on('error', () => undefined);
     if (this.network.refuses) {

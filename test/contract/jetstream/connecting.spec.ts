@@ -125,7 +125,7 @@ contract(
       expect(logger.lines.map(({ text }) => text.replace('ServerStan', '')).join('\n')).not.toMatch(/STAN|session/);
     });
 
-    it('logs that it has stopped reconnecting, without mentioning a session', async () => {
+    it('fails publishes with the reason once it has stopped reconnecting, without mentioning a session', async () => {
       const client = await t.client({ reconnect: { giveUpAfterMs: 200 } });
       await t.broker.kill();
       try {

@@ -2,6 +2,7 @@
 import type { AckPolicy, ConsumerInfo } from '@nats-io/jetstream';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
+import type { ConnectionOptions } from '@nats-io/transport-node';
 import { durableQueue } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';
@@ -12,6 +13,7 @@ import { startNatsWithConfig } from '../../support/nats-config.js';
 import { natsServerMinor } from '../../support/real-server.js';
 import { runCommand } from '../../support/run-command.js';
 import { startStanApp, startStanClient } from '../../support/stan-app.js';
+import { startTcpProxy } from '../../support/tcp-proxy.js';
 import { eventually } from '../../support/wait.js';
 
 const minuteNs = 60_000_000_000;
@@ -28,8 +30,8 @@ const connection = { user: 'shop', pass: 'shop' };
 contract(
   'limits set by an operator',
   (t) => {
-    const operator = async () => {
-      const connection = await connect({ servers: t.broker.url });
+    const operator = async (options: ConnectionOptions = { servers: t.broker.url }) => {
+      const connection = await connect(options);
       cleanUpAfterTest(() => connection.close());
       return jetstreamManager(connection);
     };
@@ -113,6 +115,8 @@ contract(
         const client = await startStanClient(broker);
         await client.emitAsync('orders', 'first');
         await emitAll(client, 'orders', upTo(300));
+        const { state } = await (await operator({ servers: broker.url })).streams.info('orders');
+        expect(state.messages).toBe(301);
       },
     );
 
@@ -162,6 +166,8 @@ contract(
         expect(forbidden).rejects.toThrow(/Permissions Violation.*add the subject/),
         emitAll(client, 'order.placed', upTo(5)),
       ]);
+      const { streams } = await operator({ servers: broker.url, user: 'admin', pass: 'admin' });
+      expect((await streams.info(await streams.find('order.placed'))).state.messages).toBe(5);
     });
 
     it.each([
@@ -262,8 +268,11 @@ contract(
         const broker = await startNatsWithConfig(config!);
         const servers = broker.url.replace('//', `//${login}@`);
         await (await startStanClient(broker, { servers })).emitAsync('orders', 1);
-        const connecting = startStanClient(broker, { servers: servers.replace('nats:', 'tls:') });
+        const proxy = await startTcpProxy(() => Number(new URL(broker.url).port));
+        const connecting = startStanClient(broker, { servers: `tls://${login}@127.0.0.1:${proxy.port}` });
         await expect(connecting).rejects.toThrow(/no TLS, and nothing was sent/);
+        await eventually(() => proxy.openCount === 0);
+        expect([proxy.acceptedCount > 0, proxy.bytesFromClosedClients]).toEqual([true, 0]);
       }
     });
   },

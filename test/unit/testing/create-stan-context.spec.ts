@@ -10,6 +10,7 @@ describe('createStanContext', () => {
     expect(context.toJSON()).toEqual({ subject: 'test', sequence: 1, redeliveryCount: 0, timestamp: expect.any(Date) });
     expect([context.isRedelivered(), context.isLastAttempt(), context.signal.aborted]).toEqual([false, false, false]);
     expect(context.getRawData()).toHaveLength(0);
+    expect(context.getHeaders().size).toBe(0);
     expect(() => context.getTransaction()).toThrow(expect.objectContaining({ code: 'STAN_NO_TRANSACTION' }));
   });
 

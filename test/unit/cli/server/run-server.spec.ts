@@ -10,6 +10,7 @@ import { describe, expect, it } from 'vitest';
 import type { CliIo } from '../../../../lib/cli/shared/cli-io.js';
 import { stopSignal } from '../../../../lib/cli/shared/cli-io.js';
 import { runServer } from '../../../../lib/cli/server/run-server.js';
+import { serverFlags, spell } from '../../../../lib/cli/server/server-flags.js';
 import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { eventually, latch } from '../../../support/wait.js';
 
@@ -100,6 +101,8 @@ describe('nestjs-stan server', () => {
     const io = fakeIo();
     expect(await runServer([flag], io)).toBe(0);
     expect(io.stdout.text).toContain('-hbi, --hb_interval <duration>');
+    const listed = new Set(io.stdout.text.match(/(?<=^  |, )--?\w+/gm));
+    expect(serverFlags.flatMap(({ names }) => names.map(spell)).filter((name) => !listed.has(name))).toEqual([]);
   });
 
   it.each(['SIGINT', 'SIGTERM', 'SIGHUP'] as const)(

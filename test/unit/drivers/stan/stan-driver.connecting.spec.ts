@@ -10,6 +10,7 @@ import {
 } from '../../../../lib/core/errors/connection.js';
 import { useEventLoopTime } from '../../../support/event-loop-time.js';
 import { freePort } from '../../../support/free-port.js';
+import { startTcpProxy } from '../../../support/tcp-proxy.js';
 import { eventually } from '../../../support/wait.js';
 import { DriverHarness, connectDriver, startBroker } from './driver-harness.js';
 
@@ -117,10 +118,11 @@ describe('the first connection', () => {
 
   it('uses a different server for each attempt', async () => {
     const broker = await startBroker();
-    const dead = `nats://127.0.0.1:${String(await freePort())}`;
-    const harness = new DriverHarness(broker.port, { servers: [dead, `nats://127.0.0.1:${String(broker.port)}`] });
+    const dead = await startTcpProxy(() => broker.port);
+    dead.refuse();
+    const harness = new DriverHarness(broker.port, { servers: [dead.url, broker.url] });
     await harness.driver.connect();
-    expect(harness.driver.isReady()).toBe(true);
+    expect([harness.driver.isReady(), dead.acceptedCount]).toEqual([true, 1]);
   });
 });
 

@@ -1,8 +1,10 @@
 // @module-tag slow
+import { connect } from 'node:net';
 import { describe, expect, it } from 'vitest';
 
 import { NotConnectedError, SessionLostError } from '../../../../lib/core/errors/connection.js';
 import { PublishRefusedError } from '../../../../lib/core/errors/publish.js';
+import { cleanUpAfterTest } from '../../../support/cleanup.js';
 import { eventually, nextTurn } from '../../../support/wait.js';
 import { connectDriver } from './driver-harness.js';
 import type { Attempt } from './driver-harness.js';
@@ -12,12 +14,22 @@ const shortProbes = { pingIntervalMs: 60_000, maxPingsOut: 2, connectTimeoutMs: 
 
 describe('a publish attempt', () => {
   it('is acked asynchronously, with the guid that it was sent with', async () => {
-    const { harness } = await connectDriver();
+    const { broker, harness } = await connectDriver();
+    const tap = connect(broker.port, '127.0.0.1');
+    cleanUpAfterTest(() => tap.destroy());
+    let wire = '';
+    tap
+      .setEncoding('latin1')
+      .on('data', (text) => (wire += text))
+      .write('SUB _STAN.pub.> 1\r\nPING\r\n');
+    await eventually(() => wire.includes('PONG'));
     const [a, b] = [harness.publish('a'), harness.publish('b')];
     expect([a.outcome, b.outcome]).toEqual(['open', 'open']);
     await eventually(() => expect([a.outcome, b.outcome]).toEqual(['stored', 'stored']));
-    expect(a.guid).not.toBe('');
-    expect(a.guid).not.toBe(b.guid);
+    await eventually(() => {
+      const sent = wire.split('MSG _STAN.pub.').slice(1);
+      expect(sent.map((message) => [a, b].filter(({ guid }) => message.includes(guid)))).toEqual([[a], [b]]);
+    });
     const { messages } = await harness.subscribe();
     await eventually(() => expect(messages.map(({ data }) => data.toString())).toEqual(['a', 'b']));
   });

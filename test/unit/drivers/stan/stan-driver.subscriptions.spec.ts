@@ -350,10 +350,11 @@ describe('closing a subscription', () => {
 
   it('happens for all subscriptions concurrently when the driver closes', async () => {
     const { broker, harness } = await connectDriver();
-    for (const subject of ['one', 'two', 'three']) await harness.subscribe({ subject });
-    const goodbyes = broker.faults.duplicate('unsubscribeResponse');
+    for (const subject of ['one', 'two', 'three', 'four']) await harness.subscribe({ subject });
+    // The first response is held until the second request arrives, so a driver that waits for it times out and warns.
+    const goodbyes = broker.faults.reorder('unsubscribeResponse');
     await harness.driver.close();
-    expect(goodbyes.hits).toBe(3);
+    expect(goodbyes.hits).toBe(4);
     expect(harness.types).toEqual(['connecting', 'connected', 'closed']);
   });
 });

@@ -71,7 +71,7 @@ describe('two copies of the package in one process', () => {
     const driver = new FakeDriver({ acksAtOnce: true });
     const client = new first.ClientStan({ clusterId: 'test-cluster', clientId: 'a' }, () => driver);
     await client.emitAsync('orders', new second.StanRecordBuilder({ id: 1 }).setId('e-1').build());
-    expect(driver.attempts[0]?.text).toBe('{"id":1}');
+    expect(driver.attempts).toMatchObject([{ text: '{"id":1}', headerText: 'stan-headers/1?id=e-1' }]);
     await client.close();
   });
 });
