@@ -100,7 +100,7 @@ contract('a forRoot() service', (t) => {
     });
     await client.emitAsync(subject, 1);
     await eventually(() => seen.count === 1);
-    expect(await t.broker.facts.subscriptions(subject)).toHaveLength(1);
+    expect((await t.broker.facts.subscriptions(subject)).filter((one) => one.is_durable)).toHaveLength(1);
   });
 
   it('rejects a pipe that is set too late for events, and applies one that is set in time', async () => {

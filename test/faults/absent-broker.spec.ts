@@ -50,8 +50,10 @@ contract(
       const reconnect = { firstConnectTimeoutMs: 600, initialDelayMs: 50 };
       const client = startUnconnectedClient({ servers, clusterId, driver, clientId: fresh('publisher'), reconnect });
       const outcomes = await Promise.allSettled([client.connect(), client.emitAsync(fresh('orders'), 1)]);
-      const failure = { status: 'rejected', reason: { code: 'STAN_CONNECT_FAILED' } };
-      expect(outcomes).toMatchObject([failure, failure]);
+      expect(outcomes).toMatchObject([
+        { reason: { code: 'STAN_CONNECT_FAILED' } },
+        { reason: { code: 'STAN_NOT_CONNECTED', mayBeStored: false, cause: { code: 'STAN_CONNECT_FAILED' } } },
+      ]);
       await eventually(() => expect(handlesBeyond(before)).toEqual({}), { what: 'all handles to close' });
     });
 

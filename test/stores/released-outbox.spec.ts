@@ -127,7 +127,7 @@ async function expectSchedulesToContinue(store: StanEventStore): Promise<void> {
 
   // Of the due times since 2021, only the latest is made up.
   const [{ data, dueAt }] = await receive(1);
-  const ageDays = (Date.now() - Date.parse(dueAt!)) / 86_400_000;
+  const ageDays = (Date.now() - Date.parse(dueAt)) / 86_400_000;
   expect([data, dueAt?.slice(4), ageDays >= 0 && ageDays < 366]).toEqual([
     { overdue: true },
     '-01-01T09:00:00.000Z',

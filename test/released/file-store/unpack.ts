@@ -33,7 +33,7 @@ export async function readState(store: Store, report?: (line: string) => void): 
 
 /** Makes `import('lmdb')` fail until the test ends, or the returned function is called. */
 export function hideLmdb(): () => void {
-  const restore = () => void vi.doUnmock('lmdb');
+  const restore = () => vi.doUnmock('lmdb');
   vi.doMock('lmdb', () => Promise.reject(new Error("Cannot find package 'lmdb'")));
   cleanUpAfterTest(restore);
   return restore;

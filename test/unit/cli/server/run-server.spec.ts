@@ -101,7 +101,7 @@ describe('nestjs-stan server', () => {
     const io = fakeIo();
     expect(await runServer([flag], io)).toBe(0);
     expect(io.stdout.text).toContain('-hbi, --hb_interval <duration>');
-    const listed = new Set(io.stdout.text.match(/(?<=^  |, )--?\w+/gm));
+    const listed = new Set(io.stdout.text.match(/(?<=^ {2}|, )--?\w+/gm));
     expect(serverFlags.flatMap(({ names }) => names.map(spell)).filter((name) => !listed.has(name))).toEqual([]);
   });
 
