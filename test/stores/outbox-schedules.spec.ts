@@ -254,7 +254,7 @@ function workEndToEnd(create: () => Database): void {
         });
         const { url: servers, clusterId, monitoringUrl: monitoring } = t.broker;
         const payload = (data: Buffer) => Buffer.from(String(data).replace(tenant, '[redacted]'));
-        const redact = { payload, headers: (all) => all, isStrict: true };
+        const redact = { payload, headers: (all) => all };
         const admin = new StanAdmin({ servers, clusterId, monitoring, stores: [store], redact });
         cleanUpAfterTest(() => admin.close());
         await admin.schedules.run({ subject, id: tenant });

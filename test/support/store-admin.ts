@@ -37,7 +37,7 @@ export async function checkStoreAdmin(store: StanEventStore, stores = [store]): 
   const gap = { ...entity, subject, state: 'missing', expected: 0, version: 2, parked: 2 };
   expect((await admin.parked.list({ service, subject })).items).toMatchObject([gap]);
   // No broker has these events, so only the stored payload shows whether the key is a redacted value.
-  const redact = { payload: (data: Buffer) => data, headers: (headers) => headers, isStrict: true };
+  const redact = { payload: (data: Buffer) => data, headers: (headers) => headers };
   expect((await new StanAdmin({ stores, redact }).parked.list()).items).toMatchObject([gap]);
   expect((await admin.parked.list({ subject: 'other' })).items).toEqual([]);
   expect((await admin.overview()).waiting).toEqual({ outbox: 0, parked: 2, delayed: 1 });

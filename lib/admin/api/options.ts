@@ -58,7 +58,7 @@ export interface StanAdminLimits {
 
 /**
  * Applied to every event before it is searched, cut or returned. A value that it removes is also hidden in the errors and
- * keys of that event. Replays send the original.
+ * keys of that event, and these are hidden whole if the event cannot be read. Replays send the original.
  * @publicApi
  */
 export interface StanAdminRedaction {
@@ -66,10 +66,8 @@ export interface StanAdminRedaction {
   payload(data: Buffer): Buffer | undefined;
   /** Returns the headers to show. */
   headers(headers: Readonly<Record<string, string>>): Readonly<Record<string, string>>;
-  /** The dashboard redacts errors in its responses. A search or the label of a group must not reveal them. @internal */
-  error?(text: string): string;
+  /** Applies the dashboard's own redaction after the hooks, with these additional names. @internal */
+  readonly secretNames?: readonly string[];
   /** Hides all payloads, and with them the errors and keys of events. @internal */
   readonly hidesPayloads?: boolean;
-  /** Hides the errors and keys of an event whose payload is not available. @internal */
-  readonly isStrict?: boolean;
 }

@@ -1,5 +1,6 @@
 import type { RunningInstance } from '../../core/instances/instance-query.js';
-import { summarizeProblem } from '../../core/reports/problems.js';
+import type { ReportedProblem } from '../../core/instances/reported-problem.js';
+import { lastErrorLabel, summarizeProblem } from '../../core/reports/problems.js';
 import type { AdminContext } from '../shared/context.js';
 import { hiddenError } from '../shared/event-mask.js';
 import type { EventMask } from '../shared/event-mask.js';
@@ -42,22 +43,33 @@ function maskError<Failure extends { readonly error: string }>(failure: Failure,
   return { ...failure, error: mask.error(failure.error) };
 }
 
-/** The cause of a problem is one sentence. If it cannot be shown, it is reduced to what health shows. */
 async function maskInstance({ view, masks }: Context, instance: RunningInstance): Promise<RunningInstance> {
-  const problems = await masks.map(instance.problems ?? [], (problem, mask) => {
-    const { kind = 'problem' } = problem;
-    const cause = view.hidesPayloads || kindsWithEvents.includes(kind) ? mask.error(problem.cause) : problem.cause;
-    const summary = `${summarizeProblem({ ...problem, kind })}: see the service's log`;
-    return { ...problem, cause: cause === hiddenError ? summary : cause };
-  });
-  const handlers = instance.handlers?.map((handler) =>
-    handler.throttle === undefined ? handler : { ...handler, throttle: maskError(handler.throttle, view.mask()) },
-  );
+  const throttles = (instance.handlers ?? []).flatMap(({ throttle }) => throttle ?? []);
+  const [problems, masked] = await Promise.all([
+    masks.map(instance.problems ?? [], (problem, mask) => ({ ...problem, cause: maskCause(problem, mask, view) })),
+    masks.map(throttles, (throttle, mask) => [throttle, maskError(throttle, mask)] as const),
+  ]);
+  const shown = new Map(masked);
+  const handlers = instance.handlers?.map((one) => ({ ...one, throttle: one.throttle && shown.get(one.throttle) }));
   return { ...instance, handlers, problems };
 }
 
-/** The problems that may quote the key or the error of an event. */
-const kindsWithEvents = ['stall', 'missing-version', 'rate-limiter', 'store', 'dead-letters', 'backlog'];
+/** The cause of a missing version quotes a key, but names no event to read. It is reduced to what health shows. */
+function maskCause(problem: ReportedProblem, mask: EventMask, view: Context['view']): string {
+  const { kind = 'problem', cause } = problem;
+  if (view.hidesPayloads || (view.isRedacting && kind === 'missing-version'))
+    return `${summarizeProblem({ ...problem, kind })}: see the service's log`;
+  const label = errorLabels.get(kind);
+  if (label === undefined || !cause.includes(label)) return cause;
+  const errorAt = cause.indexOf(label) + label.length;
+  return cause.slice(0, errorAt) + mask.error(cause.slice(errorAt));
+}
+
+/** The problems whose cause may end with the error of a handler or of its statement, and what precedes that error. */
+const errorLabels = new Map([
+  ['stall', lastErrorLabel],
+  ['store', ': '],
+]);
 
 type Parked = NonNullable<Snapshot['parked']>;
 
@@ -73,5 +85,5 @@ async function maskParked({ view, masks }: Context, parked: Parked): Promise<Par
   );
   const oldest = [...kinds.values()].flatMap((entities) => entities.slice(0, 1));
   const masked = new Map(await masks.map(oldest, (entity, mask) => [entity, hide(entity, mask)] as const));
-  return parked.map((entity) => masked.get(entity) ?? hide(entity, view.strictMask));
+  return parked.map((entity) => masked.get(entity) ?? hide(entity, view.mask()));
 }

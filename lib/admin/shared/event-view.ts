@@ -16,8 +16,8 @@ import type { PayloadView } from '../api/common.js';
 import type { StanAdminRedaction } from '../api/options.js';
 import { EventMask } from './event-mask.js';
 import { replaceStrings } from './exact-json.js';
-import { HiddenValues } from './hidden-values.js';
 import { readPayload } from './payload.js';
+import { Redaction } from './redaction.js';
 import { formatTraceUrl } from './trace-url.js';
 
 type Headers = Readonly<Record<string, string>>;
@@ -27,15 +27,14 @@ type Headers = Readonly<Record<string, string>>;
  * value that `redact` hides in an event is also hidden in that event's other fields, its errors and its keys.
  */
 export class EventView {
-  /** For an event that could not be read in time. */
-  readonly strictMask: EventMask;
+  private readonly redact: Redaction | undefined;
 
   constructor(
-    private readonly redact: StanAdminRedaction | undefined,
+    hooks: StanAdminRedaction | undefined,
     private readonly maxBytes: number,
     private readonly traceTemplate?: string,
   ) {
-    this.strictMask = new EventMask(redact, undefined, true);
+    this.redact = hooks === undefined ? undefined : new Redaction(hooks);
   }
 
   get hidesPayloads(): boolean {
@@ -54,12 +53,7 @@ export class EventView {
   /** @param data - the stored payload, if it is available */
   mask(data?: Buffer, headers: Headers | string = {}): EventMask {
     const { redact } = this;
-    const shown = data === undefined ? undefined : redact?.payload(data);
-    if (redact === undefined || data === undefined || shown === undefined) return new EventMask(redact, undefined);
-    const values = findHiddenValues(data, shown);
-    const stored = toRecord(headers);
-    values.addRemoved(JSON.stringify(stored), JSON.stringify(redact.headers(stored)));
-    return new EventMask(redact, values);
+    return new EventMask(redact, data === undefined ? undefined : redact?.payload(data, toRecord(headers))?.values);
   }
 
   maskDeadLetter(deadLetter: DeadLetter | undefined): EventMask {
@@ -88,9 +82,9 @@ export class EventView {
   data(stored: Buffer): Buffer | undefined {
     if (this.redact === undefined) return stored;
     const data = this.hidesPayloads ? undefined : this.redactEnclosed(stored);
-    const shown = data === undefined ? undefined : this.redact.payload(data);
-    if (data === undefined || shown === undefined || shown.equals(data)) return shown;
-    const values = findHiddenValues(data, shown);
+    const result = data === undefined ? undefined : this.redact.payload(data);
+    if (data === undefined || result === undefined || result.shown.equals(data)) return result?.shown;
+    const { shown, values } = result;
     const payload = readPayload(shown);
     if (payload.kind === 'binary') return shown;
     const replace = (text: string): string => values.replace(text);
@@ -129,12 +123,6 @@ export class EventView {
     const isOpaque = parseDeadLetterPart(stored) !== undefined || newerDeadLetterVersion(stored) !== undefined;
     return isOpaque ? undefined : stored;
   }
-}
-
-function findHiddenValues(stored: Buffer, shown: Buffer): HiddenValues {
-  const values = new HiddenValues();
-  if (!shown.equals(stored)) values.addRemoved(stored.toString(), shown.toString());
-  return values;
 }
 
 function toRecord(headers: Headers | string): Headers {

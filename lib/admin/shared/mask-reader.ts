@@ -40,7 +40,7 @@ export class MaskReader {
     return inParallel(items, readConcurrency, async (item) => {
       const mask = deadline.isOver ? undefined : this.get(item, channels);
       const isRead = mask !== undefined && (await deadline.waitFor(mask));
-      return apply(item, isRead ? await mask : view.strictMask, !isRead);
+      return apply(item, isRead ? await mask : view.mask(), !isRead);
     });
   }
 

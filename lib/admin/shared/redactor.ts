@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { unescape } from 'node:querystring';
-import { redacted, redactJson, redactText } from './secret-values.js';
+import { parseValue, redacted, redactJson, redactText } from './secret-values.js';
 
 const defaultNames = [
   'password',
@@ -16,7 +16,7 @@ const defaultNames = [
 
 /**
  * Hides the values of fields, headers and parameters whose name contains a secret word, ignoring case, `-` and `_`, and the
- * credentials in URLs. It also finds them within a text.
+ * credentials in URLs. It also finds them within a text. Each method adds the values that it hides to `removed`.
  */
 export class Redactor {
   private readonly words: readonly string[];
@@ -25,10 +25,13 @@ export class Redactor {
     this.words = [...defaultNames, ...moreNames].map(normalizeName);
   }
 
-  redactHeaders(headers: Readonly<Record<string, string>>): Record<string, string> {
-    return Object.fromEntries(
-      Object.entries(headers).map(([name, value]) => [name, this.isSecret(name) ? redacted : this.redactText(value)]),
-    );
+  redactHeaders(headers: Readonly<Record<string, string>>, removed: unknown[] = []): Record<string, string> {
+    const redactHeader = (name: string, value: string): string => {
+      if (!this.isSecret(name)) return this.redactText(value, removed);
+      removed.push(value);
+      return redacted;
+    };
+    return Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, redactHeader(name, value)]));
   }
 
   /** A replacer for `JSON.stringify()`. An error often quotes a URL or a payload. */
@@ -39,20 +42,20 @@ export class Redactor {
   };
 
   /** @param depth - how many levels of percent-encoding were removed from the text */
-  redactText(original: string, depth = 0): string {
-    const text = this.redactUrls(original, depth);
-    return this.isSecret(text) ? redactText(text, this.isSecret) : text;
+  redactText(original: string, removed: unknown[] = [], depth = 0): string {
+    const text = this.redactUrls(original, removed, depth);
+    return this.isSecret(text) ? redactText(text, this.isSecret, removed) : text;
   }
 
   /** In a payload that is not UTF-8, only the fields of JSON are redacted. */
-  redactPayload(stored: Buffer): Buffer {
+  redactPayload(stored: Buffer, removed: unknown[] = []): Buffer {
     const original = stored.toString();
     const isText = isUtf8(stored);
-    let text = isText ? this.redactUrls(original) : original;
+    let text = isText ? this.redactUrls(original, removed) : original;
     // Most payloads have no secret, and a search reads many. Only an escape can disguise a name.
     if (text.includes('\\') || this.isSecret(text)) {
-      if (isJson(text)) text = redactJson(text, this.isSecret);
-      else if (isText) text = redactText(text, this.isSecret);
+      if (isJson(text)) text = redactJson(text, this.isSecret, removed);
+      else if (isText) text = redactText(text, this.isSecret, removed);
     }
     return text === original ? stored : Buffer.from(text);
   }
@@ -61,30 +64,38 @@ export class Redactor {
    * Parameters are found without a scheme, so that relative and nested URLs are covered. It also reads JSON text, in
    * which PHP escapes "/" and Go "&". A match never includes a quote or half of an escape.
    */
-  private redactUrls(original: string, depth = 0): string {
-    const text = this.redactEncoded(original, depth).replace(credentials, `$1${redacted}@`);
+  private redactUrls(original: string, removed: unknown[], depth = 0): string {
+    const remove = (value: string): string => {
+      removed.push(parseValue(`"${value}"`));
+      return redacted;
+    };
+    const text = this.redactEncoded(original, removed, depth).replace(
+      credentials,
+      (match, start: string) => `${start}${remove(match.slice(start.length, -1))}@`,
+    );
     let result = '';
     let copiedUpTo = 0;
     for (const { 0: start, 1: name = '', index } of text.matchAll(parameterName)) {
       if (index < copiedUpTo || !(this.isSecret(name) || signatureName.test(name))) continue;
-      result += text.slice(copiedUpTo, index) + start + redacted;
-      copiedUpTo = parameterValue.lastIndex = index + start.length;
-      if (parameterValue.test(text)) copiedUpTo = parameterValue.lastIndex;
+      parameterValue.lastIndex = index + start.length;
+      const [value = ''] = parameterValue.exec(text) ?? [];
+      result += text.slice(copiedUpTo, index) + start + remove(value);
+      copiedUpTo = index + start.length + value.length;
     }
     return result + text.slice(copiedUpTo);
   }
 
   /** A parameter may hold another URL, a form or JSON. */
-  private redactEncoded(text: string, depth: number): string {
+  private redactEncoded(text: string, removed: unknown[], depth: number): string {
     if (depth >= maxEncodingDepth || !text.includes('%')) return text;
     return text.replace(urlComponent, (encoded) => {
       const decoded = encoded.includes('%') ? unescape(encoded) : encoded;
-      const shown = decoded === encoded ? decoded : this.redactText(decoded, depth + 1);
+      const shown = decoded === encoded ? decoded : this.redactText(decoded, removed, depth + 1);
       return shown === decoded ? encoded : shown.split(redacted).map(encodeURIComponent).join(redacted);
     });
   }
 
-  private readonly isSecret = (name: string): boolean => {
+  readonly isSecret = (name: string): boolean => {
     const normalized = normalizeName(name);
     return this.words.some((word) => normalized.includes(word));
   };

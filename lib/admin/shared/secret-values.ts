@@ -1,9 +1,10 @@
 /* Finds the value that belongs to a secret name. Every pattern is linear, since the text comes from events. */
+import { parseExactly } from './exact-json.js';
 
 /** What replaces a secret value. */
 export const redacted = '[redacted]';
 
-type IsSecret = (name: string) => boolean;
+export type IsSecret = (name: string) => boolean;
 
 /** The part of a text that `replacement` stands for. */
 interface Edit {
@@ -15,8 +16,9 @@ interface Edit {
 /**
  * Hides secret fields of valid JSON, and the secrets within its strings. It edits the text: parsing and printing would round
  * long numbers, and overflow the stack on deep nesting.
+ * @param removed - receives the hidden values
  */
-export function redactJson(json: string, isSecret: IsSecret): string {
+export function redactJson(json: string, isSecret: IsSecret, removed: unknown[]): string {
   let result = '';
   let copiedUpTo = 0;
   const apply = ({ from, to, replacement }: Edit): number => {
@@ -27,16 +29,21 @@ export function redactJson(json: string, isSecret: IsSecret): string {
     const from = at;
     at = findStringEnd(json, from);
     const text = JSON.parse(json.slice(from, at)) as string;
-    const shown = isSecret(text) ? redactText(text, isSecret) : text;
+    const shown = isSecret(text) ? redactText(text, isSecret, removed) : text;
     if (shown !== text) apply({ from, to: at, replacement: JSON.stringify(shown) });
     const value = findFieldValue(json, { name: text, from, to: at }, isSecret);
-    if (value !== undefined) at = apply({ from: value, to: findValueEnd(json, value), replacement: `"${redacted}"` });
+    if (value === undefined) continue;
+    at = apply({ from: value, to: findValueEnd(json, value), replacement: `"${redacted}"` });
+    removed.push(parseValue(json.slice(value, at)));
   }
   return result + json.slice(copiedUpTo);
 }
 
-/** Hides the value after a secret name in any text: quoted JSON, a logged object, a form, header lines or XML. */
-export function redactText(text: string, isSecret: IsSecret): string {
+/**
+ * Hides the value after a secret name in any text: quoted JSON, a logged object, a form, header lines or XML.
+ * @param removed - receives the hidden values
+ */
+export function redactText(text: string, isSecret: IsSecret, removed: unknown[]): string {
   let result = '';
   let copiedUpTo = 0;
   for (const { 0: match, 1: name = '', 2: quote = '', index } of text.matchAll(names)) {
@@ -48,8 +55,19 @@ export function redactText(text: string, isSecret: IsSecret): string {
     if (edit === undefined || edit.to === edit.from) continue;
     result += text.slice(copiedUpTo, edit.from) + edit.replacement;
     copiedUpTo = edit.to;
+    removed.push(parseValue(text.slice(edit.from, edit.to)));
   }
   return result + text.slice(copiedUpTo);
+}
+
+/** JSON, or else a text without its quotes. */
+export function parseValue(text: string): unknown {
+  try {
+    return parseExactly(text.trim());
+  } catch {
+    const quote = readQuote(text, 0) ?? '';
+    return text.slice(quote.length, text.endsWith(quote) ? text.length - quote.length : undefined);
+  }
 }
 
 /** A word and its closing quote, which has backslashes in JSON that is quoted in JSON. */

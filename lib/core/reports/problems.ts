@@ -164,9 +164,12 @@ export interface Stall extends Pick<Problem, 'remedy' | 'command'> {
   readonly lastError?: string | undefined;
 }
 
+/** The dashboard redacts what follows it in the cause of a stall. */
+export const lastErrorLabel = '; last error: ';
+
 export function toStallProblem(scope: Omit<Problem, 'kind' | 'cause'>, stall: Stall): Problem {
   const { work, forMs, lastError, remedy, command } = stall;
-  const error = lastError === undefined ? '' : `; last error: ${lastError}`;
+  const error = lastError === undefined ? '' : lastErrorLabel + lastError;
   const cause = `${work} has been stalled for ${formatAge(forMs)}: ${stall.cause}${error}`;
   return { ...scope, kind: 'stall', cause, remedy, command };
 }

@@ -45,7 +45,7 @@ export class DashboardApi {
   private hasActed = false;
 
   constructor({ admin, redact, payloads }: DashboardApiOptions) {
-    const redactor = (this.redactor = new Redactor(redact));
+    this.redactor = new Redactor(redact);
     // The admin's own `redact` runs first, and cannot turn the dashboard's off.
     const own = admin.redact ?? { payload: (data) => data, headers: (headers) => headers };
     this.admin = new StanAdmin({
@@ -53,14 +53,10 @@ export class DashboardApi {
       timeoutMs: admin.timeoutMs ?? limits.timeMs,
       limits: { ...limits, ...admin.limits },
       redact: {
-        payload(data) {
-          const shown = own.payload(data);
-          return shown === undefined ? undefined : redactor.redactPayload(shown);
-        },
-        headers: (headers) => redactor.redactHeaders(own.headers(headers)),
-        error: (text) => redactor.redactText(text),
+        payload: (data) => own.payload(data),
+        headers: (headers) => own.headers(headers),
+        secretNames: redact,
         hidesPayloads: !payloads,
-        isStrict: redact.length > 0 || admin.redact !== undefined,
       },
     });
     this.info = { driver: this.admin.driver, payloads, stores: admin.stores?.length ?? 0 };

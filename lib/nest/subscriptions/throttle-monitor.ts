@@ -13,14 +13,14 @@ import { formatAge, formatDuration } from '../../core/util/format.js';
 export class ThrottleMonitor {
   /** By key, or without `perKey` under `undefined`. An ended throttle stays for a while, to recognize its renewal. */
   private readonly throttles = new Map<string | undefined, { untilMs: number; successCount: number }>();
-  private last: { readonly sequence: number; readonly error: string } | undefined;
+  private last: { readonly subject: string; readonly sequence: number; readonly error: string } | undefined;
   /** The current period of throttles without a success. */
   private period: { sinceMs: number; untilMs: number; successCount: number; isRenewed: boolean } | undefined;
   private logged = { atMs: -Infinity, untilMs: -Infinity };
 
   constructor(private readonly setup: ThrottleMonitorSetup) {}
 
-  started({ sequence, key, delayMs, error }: ThrottleStart): void {
+  started({ subject, sequence, key, delayMs, error }: ThrottleStart): void {
     const { clock, countSuccesses } = this.setup;
     const nowMs = clock.nowMs();
     const successCount = countSuccesses();
@@ -33,7 +33,7 @@ export class ThrottleMonitor {
     period.untilMs = Math.max(period.untilMs, untilMs);
     this.period = period;
     this.throttles.set(key, { untilMs, successCount });
-    this.last = { sequence, error: errorText(error, 160) };
+    this.last = { subject, sequence, error: errorText(error, 160) };
     this.log(key, untilMs, this.last.error);
   }
 
@@ -63,7 +63,7 @@ export class ThrottleMonitor {
     if (this.last === undefined || (active.length === 0 && !isStalled)) return undefined;
     const nowMs = this.setup.clock.nowMs();
     const leftMs = Math.ceil(active.reduce((ms, [, { untilMs }]) => Math.max(ms, untilMs - nowMs), 0));
-    return { leftMs, error: this.last.error, isStalled, ...(this.setup.isPerKey && { keys: active.length }) };
+    return { leftMs, ...this.last, isStalled, ...(this.setup.isPerKey && { keys: active.length }) };
   }
 
   findStall(): HandlerStall | undefined {

@@ -5,6 +5,8 @@ import { createDeadLetterBytes } from '../../../support/dead-letters.js';
 
 const view = createRedactingView(['email']);
 const toBytes = (data: unknown) => Buffer.from(JSON.stringify(data));
+const createHookView = (redact: (text: string) => string) =>
+  new EventView({ payload: (data) => Buffer.from(redact(data.toString())), headers: (headers) => headers }, Infinity);
 
 describe('the mask of an event', () => {
   const street = 'a very long secret that the database cuts off';
@@ -17,6 +19,14 @@ describe('the mask of an event', () => {
     [{ secret: street }, `row (1, ${street.slice(0, 30)}...)`, 'row (1, #...)'],
     [{ link: 'https://shop.example/reset?token=xkqzvwjm' }, 'xkqzvwjm has expired', '# has expired'],
     [{ link: '/login?next=%2Freset%3Ftoken%3Dxkqzvwjm' }, 'xkqzvwjm has expired', '# has expired'],
+    [{ url: 'postgres://app:p%40ss-1@db' }, 'p@ss-1 or p%40ss-1', '# or #'],
+    [{ body: '{"secret":{"pin":"xkqz"},"id":"o-17"}' }, 'xkqz of o-17', '# of o-17'],
+    [{ log: "{ password: 'xkqz', id: 'o-17' }" }, 'xkqz of o-17', '# of o-17'],
+    [{ orderId: 'o-17', authorization: { reference: 'o-17', code: 'xkqz' } }, 'xkqz of o-17', '# of o-17'],
+    [{ orderId: 4711, tokens: [{ orders: ['4711'], value: 'xkqz' }] }, 'xkqz of 4711', '# of 4711'],
+    [{ copy: 'xkqz', authorization: { token: 'xkqz' } }, 'no xkqz', 'no #'],
+    [{ copy: 'xkqz', token: 'xkqz', authorization: { reference: 'xkqz' } }, 'no xkqz', 'no #'],
+    [{ copy: 'xkqz', tokens: ['xkqz'] }, 'no xkqz', 'no #'],
     [{ secretKind: 'token' }, 'token=hunter2', '#=#'],
     [{ tokenCount: 1, hasPassword: true, name: 'Ann' }, 'Ann has 1 true friend', 'Ann has 1 true friend'],
   ])('for the payload %j, turns %j into %j', (data, error, shown) => {
@@ -35,16 +45,27 @@ describe('the mask of an event', () => {
     expect(mask.key('customer-5')).toBe('customer-5');
   });
 
-  it('without a payload, hides keys and errors if words were added, and otherwise the values of a SQL row', () => {
-    expect([view.mask().key('ann'), view.mask().error('no ann')]).toEqual([
-      expect.stringContaining('[redacted '),
-      '[hidden]',
-    ]);
-    const byDefault = createRedactingView().mask();
-    expect([byDefault.key('ann'), byDefault.error('insert\nparams: a,b')]).toEqual([
-      'ann',
-      'insert\nparams: [redacted]',
-    ]);
+  it.each([
+    ['the default names', createRedactingView()],
+    ['hooks', createHookView((text) => text)],
+  ])('with %s, hides keys and errors if the payload is not available', (_, redacting) => {
+    const mask = redacting.mask();
+    expect([mask.key('ann'), mask.error('no ann')]).toEqual([expect.stringContaining('[redacted '), '[hidden]']);
+  });
+
+  it.each([
+    ['a replaced field', '{"iban":"DE02","id":"o-17"}', '{"iban":"***","id":"o-17"}'],
+    ['an omitted field', '{"list":[{"iban":"DE02"}],"id":"o-17"}', '{"list":[{}],"id":"o-17"}'],
+    ['an omitted object', '{"bank":{"iban":"DE02","reference":"o-17"},"id":"o-17"}', '{"id":"o-17"}'],
+    ['a part of a text', 'o-17;DE02;10', 'o-17;[redacted];10'],
+  ])('hides only what a hook has removed with %s', (_, stored, shown) => {
+    const mask = createHookView(() => shown).mask(Buffer.from(stored));
+    expect(mask.error('DE02 of o-17')).toBe('[redacted] of o-17');
+  });
+
+  it('hides the value of a header that a hook has removed', () => {
+    const mask = new EventView({ payload: (data) => data, headers: () => ({}) }, 1).mask(toBytes({}), { iban: 'DE02' });
+    expect(mask.error('no DE02')).toBe('no [redacted]');
   });
 
   it('accepts a hook that picks a header which the event lacks', () => {

@@ -17,7 +17,7 @@ function createMonitor({ isPerKey = false } = {}) {
     log: { log: (text) => lines.push(['log', text]), warn: (text) => lines.push(['warn', text]) },
   });
   const throttle = (delayMs: number, key?: string) =>
-    monitor.started({ sequence: 7, key, delayMs, error: new Error('429') });
+    monitor.started({ subject: 'sms', sequence: 7, key, delayMs, error: new Error('429') });
   const isStalledAfter = (ms: number) => {
     clock.advanceSync(ms);
     monitor.check();
@@ -33,7 +33,7 @@ describe('a throttle', () => {
     expect(isStalledAfter(100)).toBe(false);
     throttle(120_000);
     expect(isStalledAfter(119_000)).toBe(false);
-    expect(monitor.describe()).toEqual({ leftMs: 1_000, error: '429', isStalled: false });
+    expect(monitor.describe()).toEqual({ leftMs: 1_000, subject: 'sms', sequence: 7, error: '429', isStalled: false });
     expect([isStalledAfter(1_000), monitor.describe()]).toEqual([false, undefined]);
   });
 
