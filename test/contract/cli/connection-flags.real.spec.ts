@@ -6,6 +6,7 @@ import { runCli } from '../../../lib/cli/run-cli.js';
 import { withChannels } from '../../../lib/cli/shared/connection.js';
 import { makeCertificate } from '../../support/certificate.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
+import { call, startDashboardCommand } from '../../support/dashboard.js';
 import { freePort } from '../../support/free-port.js';
 import { startNatsWithConfig } from '../../support/nats-config.js';
 import { makeOperatorMode } from '../../support/operator-jwt.js';
@@ -61,18 +62,23 @@ describe.each(['stan', 'jetstream'] as const)('flags for a real server: %s', (ki
       (await connect()).publish('ticket:created', Buffer.from('{"id":1}')),
     );
 
-    const peek = async (given: object) => {
-      const io = testIo();
-      const argv = Object.entries({ ...target, ...given }).flatMap(([flag, value]) => [
+    const toArgv = (given: object) =>
+      Object.entries({ ...target, ...given }).flatMap(([flag, value]) => [
         `--${flag.replace('tlsCa', 'tls-ca')}`,
         String(value),
       ]);
-      return { exitCode: await runCli(['peek', 'ticket:created', ...argv], io), out: io.out(), err: io.err() };
+    const peek = async (given: object) => {
+      const io = testIo();
+      return { exitCode: await runCli(['peek', 'ticket:created', ...toArgv(given)], io), out: io.out(), err: io.err() };
     };
     const { exitCode, out, err } = await peek(flags);
     expect(exitCode, err).toBe(0);
     expect(out).toContain('{"id":1}');
     expect(await peek({})).toMatchObject({ exitCode: 2, out: '' });
+
+    const dashboard = await startDashboardCommand(server, toArgv(flags));
+    const { body } = await call(dashboard, 'api/events?subject=ticket:created&sequence=1');
+    expect(body).toMatchObject({ items: [{ payload: { text: '{"id":1}' } }], unavailable: [] });
   });
 });
 

@@ -1,11 +1,12 @@
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { Controller } from '@nestjs/common';
-import { StanCron } from 'nestjs-stan';
+import { NonRetriableException, StanCron } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { describe, expect, it } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { listenerFor, upTo } from '../../support/contract.js';
+import { call, startDashboardCommand } from '../../support/dashboard.js';
 import { findRealServer } from '../../support/real-server.js';
 import { startServiceApp } from '../../support/service-app.js';
 import { eventually } from '../../support/wait.js';
@@ -15,11 +16,18 @@ const patiently = { timeoutMs: 90_000, intervalMs: 100 };
 
 describe.skipIf(!findRealServer('jetstream'))('three servers with the configuration of infra/', () => {
   it(
-    'keep backoff, a rate limit, cron and delayed events working while each is down in turn',
+    'keep backoff, a rate limit, cron, delayed events and the dashboard working while each is down in turn',
     { timeout: 600_000 },
     async () => {
       const { pods, url } = await startInfraCluster();
-      const seen = { failed: new Set(), retried: new Set(), limited: new Set(), delayed: new Set(), jobs: 0 };
+      const seen = {
+        failed: new Set(),
+        retried: new Set(),
+        limited: new Set(),
+        delayed: new Set(),
+        paid: new Set(),
+        jobs: 0,
+      };
       @Controller()
       class Jobs {
         @StanCron('tick', '* * * * * *')
@@ -32,7 +40,12 @@ describe.skipIf(!findRealServer('jetstream'))('three servers with the configurat
         seen.failed.add(id);
         throw new Error('the partner is down');
       };
+      const pay = (id: string) => {
+        if (!id.endsWith('fixed')) throw new NonRetriableException('the card is declined');
+        seen.paid.add(id);
+      };
       const controllers = [
+        listenerFor('payment', {}, pay),
         Jobs,
         listenerFor('hook', { retry: false, backoffMs: [1_000, 1_000] }, failOnce),
         listenerFor('sms', { rateLimit: { perSecond: 10 } }, (id) => void seen.limited.add(id)),
@@ -55,7 +68,7 @@ describe.skipIf(!findRealServer('jetstream'))('three servers with the configurat
       await eventually(async () => {
         const listed = await streams.list().next();
         const countCurrent = ({ cluster }) => cluster.replicas?.filter(({ current }) => current).length;
-        expect(listed.map(countCurrent)).toEqual(Array(10).fill(2));
+        expect(listed.map(countCurrent)).toEqual(Array(11).fill(2));
         // The server adds the replicas of a consumer after those of its stream.
         for (const { config } of listed)
           for await (const consumer of consumers.list(config.name))
@@ -63,6 +76,26 @@ describe.skipIf(!findRealServer('jetstream'))('three servers with the configurat
               expect(countCurrent(consumer), consumer.name).toBe(2);
       }, patiently);
       expect(log.filter(({ text }) => text.includes('nats stream edit'))).toEqual([]);
+
+      const dashboard = await startDashboardCommand({ url, clusterId: 'none', monitoringUrl: '' }, [
+        '--driver',
+        'jetstream',
+        '--allow-writes',
+      ]);
+      const repair = async (id: string) => {
+        await client.emitAsync('payment', id);
+        await eventually(async () => {
+          const [entry] = (await call(dashboard, 'api/dead-letters?service=shop')).body.items ?? [];
+          const body = { service: 'shop', sequences: [entry?.sequence], payload: `"${id} fixed"` };
+          if (entry !== undefined) await call(dashboard, 'api/dead-letters/replay', { body });
+          expect(seen.paid).toContain(`${id} fixed`);
+          const { unavailable, subscriptions } = (await call(dashboard, 'api/overview')).body;
+          expect([unavailable, subscriptions.map(({ subject }) => subject)]).toEqual([
+            [],
+            expect.arrayContaining(['payment']),
+          ]);
+        }, patiently);
+      };
 
       for (const [round, pod] of pods.entries()) {
         await client.emitAsync('reminder', `before ${round}`, { delayMs: 3_000 });
@@ -83,6 +116,7 @@ describe.skipIf(!findRealServer('jetstream'))('three servers with the configurat
           expect(seen.delayed).toContain(`before ${round}`);
           expect(seen.jobs).toBeGreaterThan(jobs + 2);
         }, patiently);
+        await repair(`payment ${round}`);
         await pod.server.start();
         await pod.untilReady();
       }
