@@ -149,7 +149,8 @@ export interface DeadLetterReplayRequest extends DeadLetterActionRequest {
   readonly target?: 'handler' | 'subject' | undefined;
   /**
    * An edit of the `payload.text` of `entry()`, to send instead of the original. JSON must stay valid, and a redacted field
-   * keeps its stored value unless it is replaced. Needs exactly one of `sequences`.
+   * keeps its stored value unless it is replaced. Other text must have been shown whole and unchanged. Needs exactly one
+   * of `sequences`.
    */
   readonly payload?: string | undefined;
   /** Returns the payload to send instead of the original. Needs exactly one of `sequences`. */

@@ -2,7 +2,7 @@ import { AdminError } from '../../core/errors/admin.js';
 import { isObject } from '../../core/options/rules.js';
 import type { EventView } from '../shared/event-view.js';
 import { isExactNumber, isTooDeepToPrint, parseExactly, replaceWhitespace } from '../shared/exact-json.js';
-import { stringifyExactly } from '../shared/exact-json.js';
+import { listValues, stringifyExactly } from '../shared/exact-json.js';
 import { readPayload } from '../shared/payload.js';
 import { redacted } from '../shared/secret-values.js';
 
@@ -16,16 +16,20 @@ export function applyEdit(stored: Buffer, text: string, view: EventView): Buffer
   const [original, shown] = [readPayload(stored), readPayload(shownBytes)];
   if (original.kind === 'binary' || shown.kind === 'binary')
     reject('the payload is not UTF-8 text, so it cannot be edited');
-  const edited = original.kind === 'json' ? compactJson(text) : text;
-  if (edited === (shown.kind === 'json' ? replaceWhitespace(shown.text, '') : shown.text))
+  const isJson = original.kind === 'json' && shown.kind === 'json';
+  // Text has no fields by which the parts that were not shown could be restored. Cut JSON is invalid.
+  if (!isJson && !shownBytes.equals(stored)) reject(describeIncomplete('redact has changed it'));
+  if (!isJson && view.payload(stored).truncated) reject(describeIncomplete('limits.payloadBytes has cut it'));
+  const edited = isJson ? compactJson(text) : text;
+  if (edited === (isJson ? replaceWhitespace(shown.text, '') : shown.text))
     reject('nothing was changed; replay it without editing');
-  if (shownBytes.equals(stored)) return Buffer.from(edited);
-  if (original.kind !== 'json' || shown.kind !== 'json') return Buffer.from(assertReplaced(edited, []));
+  if (!isJson || shownBytes.equals(stored)) return Buffer.from(edited);
 
   const value = parseExactly(edited);
   if ([value, original.value].some(isTooDeepToPrint)) reject('the payload is nested too deeply to be edited');
   const restored: Path[] = [];
-  const result = Buffer.from(stringifyExactly(merge(value, shown.value, original.value, [], restored)));
+  const state = { restored, markers: findMarkers(original.value, shown.value) };
+  const result = Buffer.from(stringifyExactly(merge(value, shown.value, original.value, [], state)));
   // A value may be hidden because of another field, as in `{ "name": "Cookie", "value": … }`.
   const after = readPayload(view.data(result) ?? Buffer.alloc(0));
   for (const path of restored)
@@ -72,26 +76,35 @@ function findSyntaxError(text: string): number | undefined {
 
 type Path = readonly string[];
 
-/** A three-way merge. It adds the paths at which it takes a stored value to `restored`. */
-function merge(edited: unknown, shown: unknown, stored: unknown, path: Path, restored: Path[]): unknown {
+interface MergeState {
+  /** Receives the paths at which the merge takes a stored value. */
+  readonly restored: Path[];
+  readonly markers: ReadonlySet<string>;
+}
+
+/** A three-way merge. */
+function merge(edited: unknown, shown: unknown, stored: unknown, path: Path, state: MergeState): unknown {
   if (isEqual(edited, shown)) {
-    if (!isEqual(shown, stored)) restored.push(path);
+    if (!isEqual(shown, stored)) state.restored.push(path);
     return stored;
   }
   const mergeAt = (name: string): unknown =>
-    merge(getAt(edited, [name]), getAt(shown, [name]), getAt(stored, [name]), [...path, name], restored);
+    merge(getAt(edited, [name]), getAt(shown, [name]), getAt(stored, [name]), [...path, name], state);
   if (isRecord(edited) && isRecord(shown) && isRecord(stored)) {
     // The option `redact` may leave a field out.
     const names = new Set([...Object.keys(edited), ...Object.keys(stored)]);
     return Object.fromEntries([...names].map((name) => [name, mergeAt(name)]));
   }
-  if (Array.isArray(edited) && Array.isArray(shown) && Array.isArray(stored) && !isEqual(shown, stored)) {
-    if (keepsPositions(edited, shown) && shown.length === stored.length)
-      return edited.map((_item, index) => mergeAt(String(index)));
-    if (stringifyExactly(edited).includes(redacted))
-      reject(`the items of ${describePath(path)} have hidden values, so keep their number and order, or replace those`);
-  }
-  return assertReplaced(edited, path);
+  const isList = Array.isArray(edited) && Array.isArray(shown) && Array.isArray(stored) && !isEqual(shown, stored);
+  if (isList && keepsPositions(edited, shown) && shown.length === stored.length)
+    return edited.map((_item, index) => mergeAt(String(index)));
+  const marker = listWords(edited).find((word) => state.markers.has(word));
+  if (marker === undefined) return edited;
+  return reject(
+    isList
+      ? `the items of ${describePath(path)} have hidden values, so keep their number and order, or replace those`
+      : `${describePath(path)} was changed or moved, but still contains ${marker.slice(0, 80)}; leave it as it was, or replace all of it`,
+  );
 }
 
 /** A moved item would get the hidden values of another. */
@@ -102,11 +115,19 @@ function keepsPositions(edited: readonly unknown[], shown: readonly unknown[]): 
   return edited.length === shown.length && !edited.some(hasMoved);
 }
 
-function assertReplaced<Value>(edited: Value, path: Path): Value {
-  if (edited === undefined || !stringifyExactly(edited).includes(redacted)) return edited;
-  return reject(
-    `${describePath(path)} was changed or moved, but still contains ${redacted}; leave it as it was, or replace all of it`,
-  );
+/** What redaction has written in place of hidden values: `[redacted]`, or a hook's own marker, such as `***`. */
+function findMarkers(stored: unknown, shown: unknown): Set<string> {
+  return new Set(listWords(shown)).difference(new Set(listWords(stored))).add(redacted);
+}
+
+/** The words and runs of one symbol in the strings of a value. */
+function listWords(json: unknown): string[] {
+  const strings = listValues(json).filter((value) => typeof value === 'string');
+  return strings.flatMap((text) => text.match(/\[redacted\]|[\p{L}\p{N}]+|(\S)\1{0,99}/gu) ?? []);
+}
+
+function describeIncomplete(reason: string): string {
+  return `the payload is not shown as JSON, and ${reason}, so an edit would lose data; use "edit", or the command dead-letters replay --edit`;
 }
 
 function getAt(value: unknown, path: Path): unknown {

@@ -7,7 +7,7 @@ import type {
 } from '../../admin/api/dead-letters.js';
 import type { Overview } from '../../admin/api/overview.js';
 import { formatAgo, formatCount, formatError, formatGroup, formatList, formatNumber, getAgeMs } from './format.js';
-import { formatPayload, redacted } from './payload.js';
+import { formatPayload, redacted, restoreLineEnds } from './payload.js';
 import { getQueueName } from './queue.js';
 import type { Queue } from './queue.js';
 import type { Action } from './session.js';
@@ -109,7 +109,7 @@ export function createEditAction(queue: Queue, entry: DeadLetterDetails, overvie
       </>
     ),
     confirmLabel: 'Replay edited',
-    body: (form) => ({ ...replay.body(form), payload: form.get('payload') }),
+    body: (form) => ({ ...replay.body(form), payload: restoreLineEnds(form.get('payload') as string, entry.payload) }),
   };
 }
 

@@ -5,7 +5,7 @@ import { CopyLink, Loaded, Tag, TraceLink } from './components.js';
 import { createDropAction, createEditAction, createReplayAction, selectEntries } from './dead-letter-actions.js';
 import { capitalize, formatError, formatTime } from './format.js';
 import { href } from './location.js';
-import { EventHeaders, Payload, Stack } from './payload.js';
+import { EventHeaders, isEditable, Payload, Stack } from './payload.js';
 import type { Queue } from './queue.js';
 import { useSession } from './session.js';
 import type { Resource } from './use-resource.js';
@@ -73,11 +73,11 @@ function Buttons({ queue, entry }: { queue: Queue; entry: DeadLetterDetails }): 
   const { confirm, overview } = useSession();
   const selection = selectEntries([entry]);
   // An unreadable entry has no subject.
-  const isEditable = entry.subject !== '' && entry.payload.encoding === 'utf8' && !entry.payload.truncated;
+  const canEdit = entry.subject !== '' && isEditable(entry.payload);
   return (
     <div class="row">
       <button onClick={() => confirm(createReplayAction(queue, selection, overview.data))}>Replay one…</button>
-      {isEditable && (
+      {canEdit && (
         <button onClick={() => confirm(createEditAction(queue, entry, overview.data))}>Edit and replay…</button>
       )}
       <button onClick={() => confirm(createDropAction(queue, selection))}>Drop one…</button>

@@ -29,6 +29,20 @@ export function formatPayload(payload: PayloadView): string {
   return isJson(payload) ? indentJson(payload.text).join('') : payload.text;
 }
 
+/** Text must be shown whole and unchanged. An editor also turns mixed line ends into one kind. */
+export function isEditable(payload: PayloadView): boolean {
+  const { text, encoding, truncated } = payload;
+  if (encoding !== 'utf8' || truncated) return false;
+  return isJson(payload) || (!text.includes(redacted) && new Set(text.match(lineEnds)).size <= 1);
+}
+
+/** A text area has only line feeds. */
+export function restoreLineEnds(edited: string, { text }: PayloadView): string {
+  return edited.replace(lineEnds, text.match(lineEnds)?.[0] ?? '\n');
+}
+
+const lineEnds = /\r\n?|\n/g;
+
 function isJson({ text, encoding, truncated }: PayloadView): boolean {
   if (encoding !== 'utf8') return false;
   if (truncated) return /^\s*[[{]\s*["[{\d]/.test(text);

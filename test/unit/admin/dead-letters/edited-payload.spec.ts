@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { applyEdit } from '../../../../lib/admin/dead-letters/edited-payload.js';
 import { EventView } from '../../../../lib/admin/shared/event-view.js';
 import { createRedactingView } from '../../../support/redacting-view.js';
@@ -38,12 +38,36 @@ it.each([
   ['no change', '{"a":1}', ':', ': ', /nothing was changed/],
   ['a renamed hidden field', '{"token":"hunter2"}', 'token', 'note', /"note" was changed or moved/],
   ['a partly changed hidden text', '{"a":"/a?token=hunter2"}', '/a?token=', '', /"a" was changed or moved/],
-  ['a changed text payload with a secret', 'a=1&token=hunter2', '1', '2', /the payload was changed or moved/],
+  ['a changed text payload with a secret', 'a=1&token=hunter2', '1', '2', /redact has changed it/],
   ['a removed item', list, /\{.*?\},/, '', /keep their number and order/],
   ['swapped items', list, /(\{.*?\}),(\{.*?\})/, '$2,$1', /keep their number and order/],
   ['a change that ends the redaction', '{"name":"Cookie","value":"hunter2"}', 'Cookie', 'a', /would reveal/],
 ])('rejects %s', (_, stored, from, to, message) => {
   expect(() => edit(stored, from, to)).toThrow(message);
+});
+
+it('rejects an edit of a text that was cut', () => {
+  expect(edit('1;ten\n2;10', 'ten', '10', new EventView(undefined, 10))).toBe('1;10\n2;10');
+  expect(() => edit('1;ten\n2;10', 'ten', '10', new EventView(undefined, 9))).toThrow('payloadBytes has cut it');
+});
+
+describe('with a hook that writes stars', () => {
+  const payload = (data: Buffer) => Buffer.from(data.toString().replace(/DE\d+/g, '***'));
+  const view = new EventView({ payload, headers: (headers) => headers }, Infinity);
+
+  it.each([
+    ['a text', 'ten;DE02', 'ten', '10', /redact has changed it/],
+    ['a part of a string', '{"rows":"ten;DE02"}', 'ten', '10', /"rows" .* still contains \*\*\*/],
+    ['the name of a field', '{"a":"DE02"}', '"a"', '"b"', /"b" was changed or moved/],
+    ['the length of a list', '[1,"DE02"]', '1,', '', /keep their number and order/],
+  ])('rejects an edit of %s', (_, stored, from, to, message) => {
+    expect(() => edit(stored, from, to, view)).toThrow(message);
+  });
+
+  it('accepts an edit of another field, and the replacement of a whole value', () => {
+    expect(edit('{"a":"ten","b":"DE02"}', 'ten', '2*5', view)).toBe('{"a":"2*5","b":"DE02"}');
+    expect(edit('{"b":"DE02"}', '***', 'DE03', view)).toBe('{"b":"DE03"}');
+  });
 });
 
 it('rejects an edit of a hidden or binary payload', () => {
