@@ -13,7 +13,7 @@ export interface EventQuery extends PageQuery {
   readonly id?: string | undefined;
   /** The event's `key`, as its publisher set it. */
   readonly key?: string | undefined;
-  /** A field of the payload, such as `ticketId=42` or `user.name=Ann`. */
+  /** A field of the payload, such as `user.name=Ann`. `items.sku=A` looks in all items of a list, `items[0].sku=A` in one. */
   readonly where?: string | undefined;
   readonly sequence?: number | undefined;
   /**
@@ -132,6 +132,8 @@ export interface EventAtService {
   readonly pause?: Pick<Pause, 'by' | 'at' | 'until'> | undefined;
   /** Set for `handled-after-replay` if a running instance reports that it has acked the replay without a run. */
   readonly skipped?: ReplaySkipReason | undefined;
+  /** Set after a replay to the subject: the new event, and its state here. Its ack does not prove that the handler ran. */
+  readonly copy?: { readonly sequence: number; readonly state: EventState } | undefined;
   /**
    * Set for `sent`, `acked` and `handled` if the broker does not record where the subscription started, as on STAN. The
    * service never got the event if it subscribed later and did not start from the first event.

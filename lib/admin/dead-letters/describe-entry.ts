@@ -1,6 +1,7 @@
 import { decodePayload } from '../../core/dead-letters/dead-letter.js';
 import type { DeadLetterDetails, DeadLetterSummary, StoredDeadLetter } from '../api/dead-letters.js';
 import type { EventView } from '../shared/event-view.js';
+import { redacted } from '../shared/secret-values.js';
 import { describeUnreadable, getGroupId, toGroupLabel, toMaskedCause } from './dead-letter-entry.js';
 
 export function toSummary(entry: StoredDeadLetter, view: EventView): DeadLetterSummary {
@@ -48,14 +49,26 @@ export function toDetails(entry: StoredDeadLetter, view: EventView): DeadLetterD
 export function contains(entry: StoredDeadLetter, text: string, view: EventView): boolean {
   const { deadLetter } = entry;
   const mask = view.maskDeadLetter(deadLetter);
-  const { name = '', message = '', cause = '' } = deadLetter === undefined ? {} : toMaskedCause(deadLetter.error, mask);
-  const has = (field = ''): boolean => field.toLowerCase().includes(text);
+  const { name = '', message = '', cause } = deadLetter === undefined ? {} : toMaskedCause(deadLetter.error, mask);
+  const bare = removeLayout(text);
+  const has = (field = ''): boolean => {
+    const lower = field.toLowerCase();
+    return lower.includes(text) || removeLayout(lower).includes(bare);
+  };
   return (
     [deadLetter?.subject, deadLetter?.handler].some((field) => has(field)) ||
-    [`${name}: ${message}`, cause].some((field) => has(field)) ||
+    has(`${name}: ${message}${cause === undefined ? '' : ` (caused by ${cause})`}`) ||
     Object.values(view.headers(deadLetter?.headers ?? {}, mask)).some((value) => has(value)) ||
     has(view.data(getPayload(entry))?.toString())
   );
+}
+
+/** The page indents JSON, collapses the whitespace of errors, and shows a hidden value as a bare word. */
+function removeLayout(text: string): string {
+  return text
+    .replaceAll(`"${redacted}"`, 'redacted')
+    .replaceAll(/\s+/g, ' ')
+    .replaceAll(/ ?([{}[\],:]) ?/g, '$1');
 }
 
 function getPayload({ deadLetter, bytes }: StoredDeadLetter): Buffer {

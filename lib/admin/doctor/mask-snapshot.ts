@@ -1,4 +1,4 @@
-import type { RunningInstance } from '../../core/instances/instance-query.js';
+import type { ReportedThrottle, RunningInstance } from '../../core/instances/instance-query.js';
 import type { ReportedProblem } from '../../core/instances/reported-problem.js';
 import { lastErrorLabel, summarizeProblem } from '../../core/reports/problems.js';
 import type { AdminContext } from '../shared/context.js';
@@ -49,8 +49,8 @@ async function maskInstance({ view, masks }: Context, instance: RunningInstance)
     masks.map(instance.problems ?? [], (problem, mask) => ({ ...problem, cause: maskCause(problem, mask, view) })),
     masks.map(throttles, (throttle, mask) => [throttle, maskError(throttle, mask)] as const),
   ]);
-  const shown = new Map(masked);
-  const handlers = instance.handlers?.map((one) => ({ ...one, throttle: one.throttle && shown.get(one.throttle) }));
+  const shown = new Map<object | undefined, ReportedThrottle>(masked);
+  const handlers = instance.handlers?.map((one) => ({ ...one, throttle: shown.get(one.throttle) }));
   return { ...instance, handlers, problems };
 }
 

@@ -4,7 +4,7 @@ import { getServiceName } from '../../core/reports/channel-info.js';
 import type { SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { formatCount } from '../../core/util/format.js';
 import { formatTime } from '../shared/format.js';
-import { filterByOwner, findHandler, getAddress } from './snapshot.js';
+import { filterByOwner, findHandler, getAddress, toKey } from './snapshot.js';
 import type { Observation, Snapshot } from './snapshot.js';
 
 /** The throttles that instances report for a subscription, the longest first. */
@@ -33,10 +33,12 @@ export function findThrottle(
   const state = `${what} throttled${until} in ${formatCount(throttles.length, 'instance')} (${longest.error})`;
   const events = `with ${formatCount(total, 'event')} to handle`;
   const start = isStalled ? "check the partner's quota; then end the throttle" : 'wait, or end the throttle';
+  // The dashboard can retry only events that have a retry record.
+  const hasRecords = (snapshot.retries?.get(toKey(subscription))?.count ?? 0) > 0;
   return {
     weight: total,
     finding: isStalled ? `it makes no progress, ${events}: ${state}` : `${state}, ${events}`,
     remedy: `${start} with ${resumeCommand(subscription.pattern ?? subject, name, flags)}`,
-    advice: `${start} by retrying its events, or by pausing and resuming it`,
+    advice: `${start} by ${hasRecords ? 'retrying its events, or by ' : ''}pausing and resuming the subscription`,
   };
 }

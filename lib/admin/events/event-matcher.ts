@@ -4,7 +4,7 @@ import type { EventQuery } from '../api/events.js';
 import { isKeyAlias } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
 import { isUnreadable, readPayload } from '../shared/payload.js';
-import { createFieldMatcher, getField } from '../shared/payload-fields.js';
+import { createFieldFinder, createFieldMatcher, getField } from '../shared/payload-fields.js';
 
 /** Tests events against the `id`, `key` or `where` of a query, after redaction. */
 export class EventMatcher {
@@ -12,7 +12,7 @@ export class EventMatcher {
   unreadable = 0;
   readonly matchesAll: boolean;
   private readonly header: readonly [name: string, value: string] | undefined;
-  private readonly field: { readonly path: string; readonly matches: (field: unknown) => boolean } | undefined;
+  private readonly hasField: ((data: unknown) => boolean) | undefined;
 
   /** @throws InvalidOptionError unless the query selects in exactly one way */
   constructor(
@@ -26,16 +26,19 @@ export class EventMatcher {
     this.matchesAll = given.length === 0 && order === 'newest';
     if (given.length !== 1 && !this.matchesAll)
       throw new InvalidOptionError('query', `exactly one of ${selectors}`, Object.fromEntries(given), { owner });
-    const [, path = 'id', value = id] = fieldQuery.exec(where ?? '') ?? [];
+    const [, path, value = id] = fieldQuery.exec(where ?? '') ?? [];
     if (where !== undefined && value === undefined)
       throw new InvalidOptionError('where', 'field=value', where, { owner });
     this.header = id !== undefined ? ['id', id] : key !== undefined ? ['key', key] : undefined;
-    this.field = value === undefined ? undefined : { path: path.trim(), matches: createMatcher(value, where) };
+    if (value === undefined) return;
+    const matches = createMatcher(value, where);
+    const find = path === undefined ? (data: unknown) => [getField(data, 'id')] : createFieldFinder(path.trim());
+    this.hasField = (data) => find(data).some(matches);
   }
 
   /** Whether the payload of an event with these stored headers is worth reading. */
   mayMatch(headerText: string): boolean {
-    return this.field !== undefined || this.hasStoredHeader(headerText);
+    return this.hasField !== undefined || this.hasStoredHeader(headerText);
   }
 
   matches({ data, headerText }: { readonly data: Buffer; readonly headerText: string }): boolean {
@@ -57,11 +60,11 @@ export class EventMatcher {
   }
 
   private matchesPayload(stored: Buffer): boolean {
-    const data = this.field === undefined ? undefined : this.view.data(stored);
-    if (this.field === undefined || data === undefined) return false;
+    const data = this.hasField === undefined ? undefined : this.view.data(stored);
+    if (this.hasField === undefined || data === undefined) return false;
     const payload = readPayload(data);
     if (isUnreadable(payload)) this.unreadable += 1;
-    return payload.kind === 'json' && this.field.matches(getField(payload.value, this.field.path));
+    return payload.kind === 'json' && this.hasField(payload.value);
   }
 }
 

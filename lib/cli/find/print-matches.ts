@@ -8,7 +8,14 @@ import type {
 } from '../../admin/index.js';
 import { formatTime } from '../../admin/shared/format.js';
 import { formatPayload } from '../../admin/shared/payload.js';
-import { formatAge, formatCount, formatGroup, skipReasons } from '../../core/util/format.js';
+import {
+  formatAge,
+  formatCopy,
+  formatDeliveries,
+  formatCount,
+  formatGroup,
+  skipReasons,
+} from '../../core/util/format.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printMessage } from '../shared/cli-io.js';
 import { toPayloadJson } from '../shared/events.js';
@@ -106,7 +113,8 @@ function describeService(at: EventAtService): string {
   return `${formatGroup(at)}: ${state}${pattern}${caveat}`;
 }
 
-function describeState({ state, lastSent, unacked, offline, pause, skipped, failure }: EventAtService): string {
+function describeState({ state, lastSent, unacked, offline, pause, skipped, copy, failure }: EventAtService): string {
+  if (copy !== undefined) return `replayed ${formatCopy(copy)}`;
   switch (state) {
     case 'not-sent':
       if (pause !== undefined) return `waiting: it is paused${pause.by === undefined ? '' : ` by ${pause.by}`}`;
@@ -116,7 +124,7 @@ function describeState({ state, lastSent, unacked, offline, pause, skipped, fail
     case 'sent':
       return `sent; handled, or one of the ${unacked} that it has not acked`;
     case 'failing':
-      return `failing, ${formatCount(failure?.deliveries ?? 0, 'delivery', 'deliveries')} so far: ${failure?.error ?? ''}`;
+      return `failing, ${formatDeliveries(failure?.deliveries ?? 0)}: ${failure?.error ?? ''}`;
     case 'acked':
       return 'acked; handled or dead-lettered, since not all dead letters could be read';
     case 'handled':

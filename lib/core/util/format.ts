@@ -66,6 +66,22 @@ export const skipReasons = {
   parked: 'it was parked until an earlier version arrives',
 };
 
+/** What became of an event that was replayed to its subject. Nothing reports whether the copy's handler has run. */
+export function formatCopy({ sequence, state }: { readonly sequence: number; readonly state: string }): string {
+  const hasFailed = state === 'dead-lettered' || state === 'replayed';
+  const outcome = state.startsWith('handled')
+    ? 'was acked'
+    : hasFailed
+      ? 'failed too'
+      : 'is not known to be handled yet';
+  return `to the subject as #${sequence}, which ${outcome}`;
+}
+
+/** The count leaves out the deliveries that use no attempt, so it is 0 for an event that was only deferred. */
+export function formatDeliveries(deliveries: number): string {
+  return deliveries === 0 ? 'no attempt used so far' : `${formatCount(deliveries, 'delivery', 'deliveries')} so far`;
+}
+
 /** `18 handled, 2 failed again` */
 export function formatOutcome(
   outcome: Readonly<Record<'handled' | 'failedAgain' | 'pending', number>> & {

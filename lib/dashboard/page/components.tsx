@@ -136,6 +136,11 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
+/** A list may shrink while one of its later pages is open. */
+export function PastTheEnd(): VNode {
+  return <Empty title="Nothing more">The list ends before this page.</Empty>;
+}
+
 interface CardProps {
   title: string;
   hint?: ComponentChildren;

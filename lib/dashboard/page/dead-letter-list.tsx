@@ -6,7 +6,7 @@ import type {
   DeadLetterPage,
   DeadLetterSummary,
 } from '../../admin/api/dead-letters.js';
-import { Empty, Loaded, Table } from './components.js';
+import { Empty, PastTheEnd, Loaded, Table } from './components.js';
 import { createDropAction, createReplayAction, selectEntries, selectGroup } from './dead-letter-actions.js';
 import { DeadLetterEntry, StateTag } from './dead-letter-entry.js';
 import { capitalize, formatBytes, formatError, formatNumber, formatTime } from './format.js';
@@ -151,6 +151,7 @@ interface PageProps extends Pick<DeadLetterListProps, 'queue' | 'group'> {
 
 function EmptyPage({ queue, list, page: { next } }: PageProps): VNode {
   const { state, q } = list.query;
+  if (list.cursor !== undefined && next === undefined) return <PastTheEnd />;
   return (
     <Empty title={next === undefined ? 'No dead letters' : 'No match among the dead letters searched so far'}>
       {q === undefined && state === undefined && `${getQueueName(queue)} has no open dead letters.`}

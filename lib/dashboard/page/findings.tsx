@@ -92,9 +92,6 @@ function FindingItem({ group, repeats }: { group: FindingGroup; repeats: readonl
   const leftover =
     finding.isLeftover &&
     overview.data?.subscriptions.find((row) => row.isLeftover && row.service === service && row.subject === subject);
-  const text = finding.finding.replace(/(?<![\w.#-])\d{4,}(?= (events|open|bytes|parked|waiting|more))/g, (digits) =>
-    formatNumber(Number(digits)),
-  );
   const cause = groups.data?.items[0];
   const link: Link = queue
     ? ['Open dead letters', href('dead-letters', { ...queue, in: found.queue })]
@@ -114,9 +111,7 @@ function FindingItem({ group, repeats }: { group: FindingGroup; repeats: readonl
           {moreSubjects > 0 && ` and ${formatCount(moreSubjects, 'more subject')}`}
         </p>
         <p class="small clamp">
-          {[text, ...others.filter((other) => other.subject === undefined).map((other) => other.finding)].map(
-            (part) => `${capitalize(part)}. `,
-          )}
+          {[finding, ...others.filter((other) => other.subject === undefined)].map(formatFinding)}
           {cause !== undefined &&
             `Most common cause (${formatCount(cause.open, 'event')}, the first at ${formatTime(cause.firstAt, 'minutes')}): ${formatError(cause.error)}`}
         </p>
@@ -138,6 +133,16 @@ function FindingItem({ group, repeats }: { group: FindingGroup; repeats: readonl
       )}
     </li>
   );
+}
+
+/** A finding is written for the command, with plain numbers and times in UTC. */
+function formatFinding({ finding }: Finding): string {
+  const text = finding
+    .replace(/(?<![\w.#-])\d{4,}(?= (events|open|bytes|parked|waiting|more))/g, (digits) =>
+      formatNumber(Number(digits)),
+    )
+    .replace(/(?<= (?:until|run at) )\d{4}-\d\d-\d\dT[\d:]{8}Z/g, (time) => formatTime(time));
+  return `${capitalize(text)}. `;
 }
 
 type Link = [label: string, href: string] | undefined;

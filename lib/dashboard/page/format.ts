@@ -4,7 +4,9 @@ import { formatAge, formatNumber, shortenMessage } from '../../core/util/format.
 export {
   formatAge,
   formatBytes,
+  formatCopy,
   formatCount,
+  formatDeliveries,
   formatDuration,
   formatGroup,
   formatNumber,

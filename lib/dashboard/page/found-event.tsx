@@ -2,7 +2,17 @@ import type { VNode } from 'preact';
 import type { EventAtService, EventRecord, FoundEvent } from '../../admin/api/events.js';
 import { CopyLink, Empty, Table, Tag, TraceLink } from './components.js';
 import type { Tone } from './components.js';
-import { formatAgo, formatBytes, formatCount, formatError, formatTime, skipReasons } from './format.js';
+import {
+  capitalize,
+  formatAgo,
+  formatBytes,
+  formatCopy,
+  formatCount,
+  formatDeliveries,
+  formatError,
+  formatTime,
+  skipReasons,
+} from './format.js';
 import { href } from './location.js';
 import { EventHeaders, Payload } from './payload.js';
 import { createGiveUpAction, describeRetry } from './retries.js';
@@ -75,6 +85,11 @@ function ServiceRow({ event, at }: { event: FoundEvent; at: EventAtService }): V
             Open {deadLetter.sequence}
           </a>
         )}
+        {at.copy !== undefined && (
+          <a class="button quiet" href={href('find', { subject: event.subject, sequence: at.copy.sequence })}>
+            Open copy
+          </a>
+        )}
         {at.state === 'failing' && (
           <FailingEventActions
             service={service}
@@ -97,7 +112,7 @@ type Description = readonly [Tone, label: string, details: string];
 
 export function describeState(
   { sequence, records = [] }: FoundEvent,
-  { service, state, lastSent, unacked, pause, skipped, failure, mayPredateSubscription }: EventAtService,
+  { service, state, lastSent, unacked, pause, skipped, copy, failure, mayPredateSubscription }: EventAtService,
   deadLetter: FoundEvent['deadLetters'][number] | undefined,
 ): Description {
   const error = deadLetter === undefined ? '' : formatError(deadLetter.error);
@@ -109,6 +124,12 @@ export function describeState(
       ? ' If the subscription started after this event, it was never sent; the broker does not record that.'
       : '';
   const replayed = deadLetter?.isEdited === true ? 'replayed with an edited payload' : 'replayed';
+  if (copy !== undefined) {
+    const details = `Its dead letter was ${replayed} ${formatCopy(copy)}.`;
+    if (state === 'replayed') return [copy.state === 'dead-lettered' ? 'warning' : 'waiting', 'Replayed', details];
+    const [tone, label, more] = recorded ?? ['info', 'Acked', ''];
+    return [tone, label, `${details} ${more}`];
+  }
   switch (state) {
     case 'not-sent':
       if (pause !== undefined) return ['paused', 'Waiting', 'It runs when the subscription is resumed.'];
@@ -119,7 +140,7 @@ export function describeState(
       return [
         'warning',
         'Failing',
-        `${formatCount(failure?.deliveries ?? 1, 'delivery', 'deliveries')} so far. ${failure?.error ?? ''}`,
+        `${capitalize(formatDeliveries(failure?.deliveries ?? 1))}. ${failure?.error ?? ''}`,
       ];
     case 'dead-lettered':
       return deadLetter?.state === 'dropped' ? ['info', 'Dropped', error] : ['error', 'Dead letter', error];

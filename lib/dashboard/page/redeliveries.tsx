@@ -1,6 +1,6 @@
 import type { VNode } from 'preact';
 import type { RedeliveryItem, RedeliveryList } from '../../admin/api/retries.js';
-import { Card, Empty, Loaded, Pager, Table } from './components.js';
+import { Card, Empty, Loaded, Pager, PastTheEnd, Table } from './components.js';
 import { capitalize, formatDue, formatNumber } from './format.js';
 import { href } from './location.js';
 import type { Filters } from './location.js';
@@ -12,7 +12,7 @@ const pageSize = 10;
 export function Redeliveries({ filters }: { filters: Filters }): VNode {
   const { service, subject, redeliveries: cursor } = filters;
   const resource = useResource<RedeliveryList>('redeliveries', { service, subject });
-  const start = Number(cursor) || 0;
+  const start = Math.max(0, Number(cursor) || 0);
   const end = start + pageSize;
   const total = resource.data?.items.length ?? 0;
   const hint = (
@@ -28,8 +28,13 @@ export function Redeliveries({ filters }: { filters: Filters }): VNode {
           <>
             {total === 0 ? (
               <Empty title="No running instance reports such an event" />
+            ) : start >= total ? (
+              <PastTheEnd />
             ) : (
-              <Table label="Table of redeliveries" columns={['Service', 'Event', 'Error', '>Deliveries', 'Next try']}>
+              <Table
+                label="Table of redeliveries"
+                columns={['Service', 'Event', 'Error', '>Attempts used', 'Next try']}
+              >
                 {items.slice(start, end).map((item, index) => (
                   <EventRow item={item} key={index} />
                 ))}
@@ -70,7 +75,7 @@ function EventRow({ item }: { item: RedeliveryItem }): VNode {
       <td class="wrap line">
         <span class="clamp small">{state === 'hanging' ? 'Its handler does not return' : error}</span>
       </td>
-      <td class="num" data-label="Deliveries">
+      <td class="num" data-label="Attempts used">
         {formatNumber(deliveries)}
       </td>
       <td data-label="Next try">{retryAt === undefined ? '–' : formatDue(retryAt)}</td>

@@ -1,7 +1,19 @@
 import type { VNode } from 'preact';
 import { useRef } from 'preact/hooks';
 import type { RetryGroup, RetryGroupPage, RetryItem, RetryPage } from '../../admin/api/retries.js';
-import { Card, Empty, FilterInput, handleSubmit, Loaded, Pager, Table, Tag, Unavailable, Views } from './components.js';
+import {
+  Card,
+  Empty,
+  FilterInput,
+  handleSubmit,
+  Loaded,
+  Pager,
+  PastTheEnd,
+  Table,
+  Tag,
+  Unavailable,
+  Views,
+} from './components.js';
 import { formatCount, formatDue, formatNumber } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
@@ -57,6 +69,12 @@ export function Retries({ filters }: { filters: Filters }): VNode {
       </form>
     </>
   );
+  const renderEmpty = (hasMore: boolean): VNode => {
+    if (hasMore) return <Empty title="No match among the retries read so far" />;
+    if (cursor !== undefined) return <PastTheEnd />;
+    const isFiltered = (service ?? subject ?? q ?? group) !== undefined;
+    return <Empty title={isFiltered ? 'No matching events' : 'No events are waiting in a backoff'} />;
+  };
   return (
     <Card title="Retries" hint={hint} aside={aside}>
       <Loaded<RetryGroupPage | RetryPage> resource={by === 'event' ? events : groups} name="Retries">
@@ -74,17 +92,7 @@ export function Retries({ filters }: { filters: Filters }): VNode {
                 )}
               </Table>
             )}
-            {rows.length + unavailable.length === 0 && (
-              <Empty
-                title={
-                  partial || next !== undefined
-                    ? 'No match among the retries read so far'
-                    : (service ?? subject ?? q ?? group ?? cursor) === undefined
-                      ? 'No events are waiting in a backoff'
-                      : 'No matching events'
-                }
-              />
-            )}
+            {rows.length + unavailable.length === 0 && renderEmpty(partial || next !== undefined)}
             <Pager cursor={cursor} next={next} toHref={(to) => href('waiting', change({ retries: to }))} />
           </div>
         )}

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import type { EventState } from '../../admin/api/events.js';
 import type { ScheduleItem, SchedulePage, ScheduleRun } from '../../admin/api/schedules.js';
-import { Empty, FilterInput, handleSubmit, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
+import { Empty, FilterInput, handleSubmit, Loaded, Pager, PastTheEnd, Table, Tag, Unavailable } from './components.js';
 import type { Tone } from './components.js';
 import { formatAge, formatTime, getAgeMs } from './format.js';
 import { href, navigate } from './location.js';
@@ -42,7 +42,9 @@ export function SchedulesScreen({ filters }: { filters: Filters }): VNode {
               </Table>
             )}
             <OutboxSchedules items={items.filter((item) => item.id !== undefined)} />
-            {items.length + unavailable.length === 0 && isFiltered && <Empty title="No matching schedules" />}
+            {items.length + unavailable.length === 0 &&
+              isFiltered &&
+              (cursor === undefined ? <Empty title="No matching schedules" /> : <PastTheEnd />)}
             {items.length + unavailable.length === 0 && !isFiltered && (
               <Empty title="No schedules">
                 A job appears here once a service has started with <code>@StanCron</code>.

@@ -172,7 +172,7 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
           They failed before the running instances started. The list of retries shows their errors.
         </Empty>
       ) : (
-        <Table label="Table of failing events" columns={['Event', 'Error', '>Attempt', 'Next try', '_Actions']}>
+        <Table label="Table of failing events" columns={['Event', 'Error', '>Attempts used', 'Next try', '_Actions']}>
           {failingEvents.map((event) => {
             const { subject, sequence, state, error, deliveries, maxDeliveries, retryAt } = event;
             return (
@@ -181,7 +181,7 @@ function FailingEvents({ row }: { row: SubscriptionRow }): VNode | null {
                   <a href={href('find', { subject, sequence })}>#{sequence}</a>
                 </th>
                 <td class="wrap small line">{state === 'hanging' ? 'Its handler does not return' : error}</td>
-                <td class="num" data-label="Attempt">
+                <td class="num" data-label="Attempts used">
                   {deliveries}
                   {maxDeliveries !== undefined && ` of ${maxDeliveries}`}
                 </td>

@@ -1,7 +1,7 @@
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { useRef } from 'preact/hooks';
 import type { DelayedItem, OutboxItem, ParkedItem, WaitingPage } from '../../admin/api/waiting.js';
-import { Empty, FilterInput, handleSubmit, Loaded, Pager, Table, Tag, Unavailable } from './components.js';
+import { Empty, FilterInput, handleSubmit, Loaded, Pager, PastTheEnd, Table, Tag, Unavailable } from './components.js';
 import { formatAge, formatBytes, formatCount, formatDue, formatNumber, formatTime, getAgeMs } from './format.js';
 import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
@@ -59,7 +59,18 @@ export function WaitingScreen({ filters }: { filters: Filters }): VNode {
         filters={filters}
         getKey={(item) => [item.service, item.subject, item.id].join()}
         Row={DelayedRow}
-      />
+      >
+        {info.driver === 'jetstream' && service !== '' && (
+          <div class="foot row">
+            <p class="grow dim small">
+              The delayed events in the broker belong to no service, so this filter leaves them out.
+            </p>
+            <a class="button quiet" href={href('waiting', { subject })}>
+              Show all services
+            </a>
+          </div>
+        )}
+      </Section>
     </>
   );
 }
@@ -76,10 +87,11 @@ interface SectionProps<Item> {
   isListed?: (item: Item) => boolean;
   /** `isRepeated`: an earlier row has the same key. */
   Row: (props: { item: Item; isRepeated: boolean }) => VNode;
+  children?: ComponentChildren;
 }
 
 function Section<Item>(props: SectionProps<Item>): VNode {
-  const { route, title, hint, empty, columns, filters, getKey, isListed = () => true, Row } = props;
+  const { route, title, hint, empty, columns, filters, getKey, isListed = () => true, Row, children } = props;
   const { info, overview } = useSession();
   const { service, subject, [route]: cursor } = filters;
   const hasSource = info.stores > 0 || (route === 'delayed' && info.driver === 'jetstream');
@@ -112,9 +124,8 @@ function Section<Item>(props: SectionProps<Item>): VNode {
                   ))}
                 </Table>
               )}
-              {items.length + unavailable.length === 0 && (
-                <Empty title={isFiltered || cursor !== undefined ? 'No matching events' : empty} />
-              )}
+              {items.length + unavailable.length === 0 &&
+                (cursor === undefined ? <Empty title={isFiltered ? 'No matching events' : empty} /> : <PastTheEnd />)}
               <Pager cursor={cursor} next={next} toHref={(to) => href('waiting', { ...filters, [route]: to })} />
             </>
           )}
@@ -124,6 +135,7 @@ function Section<Item>(props: SectionProps<Item>): VNode {
           Start the command with <code>--database</code>, or give the module <code>admin.stores</code>.
         </Empty>
       )}
+      {children}
     </section>
   );
 }

@@ -83,7 +83,7 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
     const { card, server, go, listQueries, assertNoPoll } = await openList('', { items: [] });
     await shows(card, /No dead letters mail has no open dead letters\.$/);
     await go('state=dropped&cursor=3');
-    await shows(card, /^Dropped dead letters No dead letters 0 older Newest$/);
+    await shows(card, /^Dropped dead letters Nothing more .* 0 older Newest$/);
     server.list = { items: [], next: '3' };
     await go('q=x');
     await shows(card, /^Open dead letters that contain “x” No match .* so far Newest 0 Search older$/);

@@ -1,5 +1,6 @@
 import { DrizzleQueryError } from 'drizzle-orm';
-import { NonRetriableException } from 'nestjs-stan';
+import { NonRetriableException, RetryLaterException } from 'nestjs-stan';
+import { jetstream } from 'nestjs-stan/jetstream';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';
 import { describe, expect, it } from 'vitest';
 import { brokers } from '../../support/brokers.js';
@@ -54,6 +55,50 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason('the values that 
     const count = async (q: string) =>
       (await call(dashboard, `api/dead-letters?service=users&q=${q}`)).body.items.length;
     expect([await count('failing+row'), await count('dup@'), await count('hunter2')]).toEqual([1, 0, 0]);
+  });
+
+  it('are not in the findings of a throttle, whose advice can be followed', async () => {
+    const broker = await startBroker();
+    const sent: string[] = [];
+    const send = ({ id, apiToken }: { id: string; apiToken?: string }) => {
+      if (apiToken === undefined) return void sent.push(id);
+      throw new RetryLaterException(3_600_000, `${apiToken} is over quota`, { throttle: true, countsAsAttempt: false });
+    };
+    const driver = jetstream({ declare: [{ name: 'sms', subjects: ['sms.*'] }] });
+    const { client, server } = await startServiceApp(
+      { ...broker, driver },
+      {
+        options: { service: 'sms', drainTimeoutMs: 100 },
+        controllers: [
+          listenerFor('sms.*', { ackWaitMs: 1_000 }, send),
+          listenerFor('push.due', { perKey: { key: (event) => event.apiToken } }, send),
+        ],
+      },
+    );
+    for (const subject of ['sms.due', 'push.due']) await client.emitAsync(subject, { id: 'a', apiToken: 'hunter2' });
+    await eventually(() => expect(server.problems().join()).toContain('is throttled'), patient);
+    await client.emitAsync('sms.due', { id: 'b' });
+    const dashboard = await startDashboardCommand(broker, ['--allow-writes']);
+
+    const page = await open(dashboard.url);
+    const getFinding = (text: RegExp) => page.getByRole('listitem').filter({ hasText: text });
+    const [stalled, throttled] = [getFinding(/Stalled.*sms\./), getFinding(/Throttled.*push\.due/)];
+    const state = String.raw`throttled until [\w ]*\d\d:\d\d:\d\d in 1 instance \(\[redacted\] is over quota\)`;
+    await shows(stalled, new RegExp(`${state}.* by pausing and resuming`));
+    await shows(throttled, new RegExp(`${state}.* by retrying its events`));
+    for (const path of ['overview', 'redeliveries', 'retries', 'retries/groups?by=key'])
+      expect((await call(dashboard, `api/${path}`)).text, path).not.toMatch(hiddenValues);
+
+    await stalled.getByRole('link', { name: 'Open subscription' }).click();
+    await page.getByRole('button', { name: /^Pause / }).click();
+    await page.getByRole('button', { name: 'Pause', exact: true }).click();
+    await page.getByRole('button', { name: /^Resume/ }).click();
+    await eventually(() => expect(sent).toEqual(['b']), patient);
+
+    await page.goto(
+      `${dashboard.url}#/find?subject=push.due&sequence=${(await call(dashboard, 'api/retries')).body.items[0].sequence}`,
+    );
+    await shows(page.getByRole('main'), /No attempt used so far\. .*\[redacted\] is over quota/);
   });
 
   it.each([

@@ -186,7 +186,7 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         expect(await page.locator('main .tag.ok').count()).toBe(0);
       });
 
-      it('says that the replay of a skipped version was acked without a run, and why', async () => {
+      it('claims no run for the replay of a skipped version, to its handler or to the subject', async () => {
         const schema = postgres.schema();
         const store = new PostgresEventStore(fromPg(postgres.pool), { schema });
         const version = { stream: 'room', key: (event) => event.id, version: (event) => event.version };
@@ -196,24 +196,40 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
           if (event.version === 0) throw new NonRetriableException('no such room');
         };
         const { client } = await start('rooms', ['room.changed'], handle, { version }, { store });
-        await emitAll(
-          client,
-          'room.changed',
-          [0, 1].map((version) => ({ id: 'r', version })),
-        );
-        await untilStored('rooms:dead', 1);
+        for (const [index, id] of ['q', 'r'].entries()) {
+          await emitAll(
+            client,
+            'room.changed',
+            [0, 1].map((version) => ({ id, version })),
+          );
+          await untilStored('rooms:dead', index + 1);
+        }
         const dashboard = await startDashboard('--database', postgres.url, '--schema', schema);
-        const body = { service: 'rooms', stream: 'room', key: 'r', upTo: 0 };
-        await eventually(async () => (await call(dashboard, 'api/parked/skip', { body })).status === 200, patient);
+        for (const key of ['q', 'r']) {
+          const body = { service: 'rooms', stream: 'room', key, upTo: 0 };
+          await eventually(async () => (await call(dashboard, 'api/parked/skip', { body })).status === 200, patient);
+        }
         const page = await open(`${dashboard.url}#/dead-letters?service=rooms`);
         await replayShown(page);
         await shows(
           page.locator('.notice'),
           /dead letter\. 1 acked without a run \(its version was already applied or skipped/,
         );
-        await page.goto(`${dashboard.url}#/find?subject=room.changed&sequence=1`);
+        await page.goto(`${dashboard.url}#/find?subject=room.changed&sequence=3`);
         await shows(page.getByRole('main'), /rooms Acked .*acked without a run: its version/);
-        await eventually(() => expect(runs).toEqual([0, 1]), patient);
+
+        const body = { service: 'rooms', sequences: [1], target: 'subject' };
+        await call(dashboard, 'api/dead-letters/replay', { body });
+        await eventually(async () => {
+          const { out } = await runCommand(broker, 'find', 'room.changed', '--sequence', '1');
+          expect(out).toContain('rooms: replayed to the subject as #5, which was acked');
+        }, patient);
+        await page.goto(`${dashboard.url}#/find?subject=room.changed&sequence=1`);
+        await shows(page.getByRole('main'), /rooms Acked .* as #5, which was acked\. room q .* applied or skipped/);
+        expect(await page.locator('main .tag.ok').count()).toBe(0);
+        await page.getByRole('link', { name: 'Open copy' }).click();
+        await shows(page.getByRole('main'), /room\.changed #5/);
+        await eventually(() => expect(runs.toSorted()).toEqual([0, 0, 1, 1]), patient);
       });
 
       it('finds an open dead letter whose event has expired', async () => {
@@ -348,6 +364,82 @@ describe.skipIf(missingChromium)(withSkipReason('the states that the dashboard s
         await shows(page.locator('.entry'), /Replay one… Drop one…/);
         const body = { service: 'totals', sequences: [3], payload: '{}' };
         expect((await call(withoutPayloads, 'api/dead-letters/replay', { body })).status).toBe(409);
+      });
+
+      it('keeps the line ends of an edited text, and refuses to edit a text that it has changed', async () => {
+        const received: string[] = [];
+        const handle = (_, context) => {
+          const text = context.getRawData().toString();
+          if (text.includes('ten')) throw new NonRetriableException('the amount is no number');
+          received.push(text);
+        };
+        const asText = { serializer: { serialize: ({ data }) => data }, deserializer: { deserialize: String } };
+        const { client } = await start('bank', ['rows.due'], handle, {}, asText);
+        for (const [index, text] of ['1;ten\r\n2;10\r\n', 'token=hunter2;ten', '"a\nb";ten\r\n'].entries()) {
+          await client.emitAsync('rows.due', text);
+          await untilStored('bank:dead', index + 1);
+        }
+        const dashboard = await startDashboard();
+        const page = await open(`${dashboard.url}#/dead-letters?service=bank&sequence=1`);
+        await page.getByRole('button', { name: 'Edit and replay…' }).click();
+        const editor = page.getByRole('textbox', { name: 'Payload' });
+        await editor.fill((await editor.inputValue()).replace('ten', '10'));
+        await page.getByRole('button', { name: 'Replay edited' }).click();
+        await eventually(() => expect(received).toEqual(['1;10\r\n2;10\r\n']), patient);
+        for (const sequence of [2, 3]) {
+          await page.goto(`${dashboard.url}#/dead-letters?service=bank&sequence=${sequence}`);
+          await shows(page.locator('.entry'), new RegExp(`^Dead letter ${sequence} Replay one… Drop one…`));
+        }
+        const body = { service: 'bank', sequences: [2], payload: '10' };
+        expect((await call(dashboard, 'api/dead-letters/replay', { body })).status).toBe(409);
+      });
+
+      it('finds an order by the field of an item, and its dead letter by a text copied from the page', async () => {
+        const { client } = await start('pay', ['pay.due'], ({ id }) => {
+          throw new NonRetriableException(`the payment of ${id}\n  was declined`, { cause: new Error('no funds') });
+        });
+        for (const [index, id] of ['order-7', 'order-8'].entries()) {
+          const items = [{ sku: `SKU-${index}` }, { sku: `SKU-${index + 5}` }];
+          await client.emitAsync('pay.due', { id, authorization: { reference: id }, items }, { key: id });
+        }
+        await untilStored('pay:dead', 2);
+        const { url } = await startDashboard();
+        const page = await open(url);
+        for (const query of ['key=order-7', 'where=id=order-7', 'where=items.sku=SKU-5', 'where=items[0].sku=SKU-0']) {
+          await page.goto('about:blank');
+          await page.goto(`${url}#/find?subject=pay.due&${query}`);
+          await shows(page.getByRole('main'), /1 match.*the payment of order-7 was/);
+        }
+        const payload = await page.locator('pre').innerText();
+        const error = await page.locator('.clamp').innerText();
+        const { out } = await runCommand(broker, 'find', 'pay.due', '--where', 'items.sku=SKU-6');
+        expect(out).toContain('order-8');
+
+        for (const text of ['"id": "order-7"', payload, error]) {
+          await page.goto('about:blank');
+          await page.goto(`${url}#/dead-letters?service=pay`);
+          await page.locator('input[name=q]').fill(text);
+          await page.keyboard.press('Enter');
+          await shows(page.getByRole('main'), /that contain .*Newest 1 .*"id": "order-7"/);
+        }
+      });
+
+      it('says that a filter leaves out the delayed events in the broker, and that a page is past the end', async () => {
+        const fail = () => Promise.reject(new Error('the partner is down'));
+        const { client } = await start('remind', ['remind.due'], fail, { retry: false });
+        await client.emitAsync('remind.due', {});
+        await client.emitAsync('remind.due', {}, { id: 'tomorrow', delayMs: 86_400_000 });
+        const { url } = await startDashboard();
+        const page = await open(`${url}#/waiting?service=remind&redeliveries=10&retries=10`);
+        for (const name of ['Retries', 'Redeliveries'])
+          await shows(page.getByRole('region', { name }), /The list ends before this page\. First page/);
+        const delayed = page.getByRole('region', { name: 'Delayed events' });
+        await shows(delayed, /in the broker belong to no service/);
+        await assertAccessible(page);
+        await delayed.getByRole('link', { name: 'Show all services' }).click();
+        await shows(delayed, /remind\.due tomorrow the broker/);
+        await page.goto(`${url}#/schedules?cursor=50`);
+        await shows(page.getByRole('main'), /The list ends before this page\. First page/);
       });
 
       it('retries once for a double click, whether the response is slow or quick', async () => {
