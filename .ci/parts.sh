@@ -14,6 +14,15 @@ part_delayed-events() {
 part_peers() { run tests node scripts/test-versions.mjs 'peers-.*'; }
 part_libraries() { run tests node scripts/test-versions.mjs 'libraries-.*'; }
 
+# The mode selects the files that the gate leaves out, and the other broker of those that it runs on one.
+part_real-brokers() {
+  run tests env VITEST_MAX_WORKERS=6 npx vitest run --mode long \
+    --project contract-real --project contract-jetstream --project faults-real --project faults-jetstream
+}
+part_e2e() {
+  run mysql npm run -s server:install -- --mysql
+  run tests env VITEST_MAX_WORKERS=3 npx vitest run --mode long --project e2e --project e2e-real
+}
 part_embedded() { run tests npx vitest run --project contract --project contract-embedded-jetstream --project faults; }
 part_sql-store() { run tests env TEST_STORE=sql npx vitest run --project contract-real; }
 part_sql-store-faults() { run tests env TEST_STORE=sql npx vitest run --project faults-real; }

@@ -1,9 +1,11 @@
-// Fails if the gate leaves out a test file outside test/stress, or if neither the gate nor .ci/long runs a file in one of
-// its projects. It reads the `--project` and `--mode` flags and the paths of their `vitest run` commands.
+// Fails if neither the gate nor .ci/long runs a test file in one of its projects, or if the gate leaves out a file that is
+// neither tagged `long` nor in test/stress. It reads the `--project` and `--mode` flags and the paths of their `vitest run`
+// commands.
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import pkg from '../package.json' with { type: 'json' };
+import { readModuleTags } from '../test/support/module-tags.ts';
 
 const root = join(import.meta.dirname, '..');
 const run = (command, ...args) => execFileSync(command, args, { cwd: root, encoding: 'utf8' });
@@ -24,8 +26,9 @@ function findProblems(path) {
   const own = specs.filter((spec) => spec.path === path);
   if (own.length === 0)
     return `${path} is in no project: name it *.spec.ts, and move it to a folder of vitest.config.ts`;
-  if (!path.startsWith('test/stress/') && !own.some((spec) => inGate.has(spec.id)))
-    return `${path} is not in the gate: add its project to .ci/run`;
+  const isLong = path.startsWith('test/stress/') || readModuleTags(join(root, path)).includes('long');
+  if (!isLong && !own.some((spec) => inGate.has(spec.id)))
+    return `${path} is not in the gate: add its project to .ci/run, or correct its tags`;
   return own
     .filter((spec) => !inGate.has(spec.id) && !inLong.has(spec.id))
     .map(({ project }) => `${path} never runs in the project ${project}: add it to .ci/parts.sh`);

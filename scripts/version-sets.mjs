@@ -72,7 +72,6 @@ const oldestLibraries = {
 
 export const versionSets = {
   ...Object.fromEntries(Object.entries(stacks).map(([name, stack]) => [`stack-${name}`, createStackSet(stack)])),
-  'nest-10': createNestSet(stacks.common.nest),
   // The oldest server that delivers delayed events at least once. docs/reference/support.md names it.
   'delayed-events': { programs: { nats: '2.14.0' }, packages: {}, tests: delayedEventTests },
 

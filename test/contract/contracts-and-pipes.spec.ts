@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { randomUUID } from 'node:crypto';
 import { ValidationPipe } from '@nestjs/common';
 import type { ArgumentMetadata, PipeTransform, ValidationPipeOptions } from '@nestjs/common';

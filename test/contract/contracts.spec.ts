@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import type { CanActivate, PipeTransform, Type } from '@nestjs/common';
 import { Controller, UseGuards, UsePipes } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';

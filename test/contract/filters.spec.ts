@@ -1,3 +1,4 @@
+// @module-tag gate-on-jetstream
 import type { ArgumentsHost, ExceptionFilter } from '@nestjs/common';
 import { Catch, HttpException, UseFilters } from '@nestjs/common';
 import type { HandlerErrorEvent } from 'nestjs-stan';

@@ -1,3 +1,4 @@
+// @module-tag gate-on-stan
 import { once } from 'node:events';
 import { UseInterceptors } from '@nestjs/common';
 import type { CallHandler, ExecutionContext, NestInterceptor } from '@nestjs/common';

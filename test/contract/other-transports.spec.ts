@@ -1,3 +1,4 @@
+// @module-tag gate-on-stan
 import type { INestApplication } from '@nestjs/common';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

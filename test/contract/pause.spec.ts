@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 import { durableQueue, StanHealthIndicator } from 'nestjs-stan';
 import { expect, it } from 'vitest';
 import { emitAll, listenerFor, Recorder, upTo } from '../support/contract.js';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import { connect } from '@nats-io/transport-node';
 import { Controller } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import { Exclude, Type } from 'class-transformer';
 import { IsInt, IsString, ValidateNested } from 'class-validator';
 import { ClientStan, defineEvents, defineRequests, firstVersion, payload, StanOutbox } from 'nestjs-stan';

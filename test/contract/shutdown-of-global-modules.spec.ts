@@ -1,3 +1,4 @@
+// @module-tag gate-on-jetstream
 import { Module } from '@nestjs/common';
 import type { DynamicModule } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

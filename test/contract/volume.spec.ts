@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { expect, it } from 'vitest';
 import { contract, emitAll, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';

@@ -1,3 +1,4 @@
+// @module-tag starts-first
 // Raised replicas and a full store stop delayed events in the server. test/stress has the ledger with more such actions.
 import { describe, expect, it } from 'vitest';
 import { runAdvice } from '../support/advice.js';

@@ -1,3 +1,5 @@
+// @module-tag gate-on-stan
+// @module-tag starts-first
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

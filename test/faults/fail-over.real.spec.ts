@@ -1,3 +1,4 @@
+// @module-tag starts-first
 // STAN can die while the NATS connection stays up: in a cluster, in a fault tolerance group, or behind a NATS server.
 // Clients are connected both to the server that dies and to one that survives.
 import { describe, expect, it } from 'vitest';

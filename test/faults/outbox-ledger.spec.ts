@@ -1,3 +1,5 @@
+// @module-tag gate-on-stan
+// @module-tag starts-first
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';

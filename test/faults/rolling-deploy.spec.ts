@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { execFile, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFile } from 'node:fs/promises';

@@ -1,3 +1,4 @@
+// @module-tag starts-first
 // With `singleActive`, no event overlaps or overtakes its predecessor in the lane, whatever happens to members and
 // servers.
 import { connect } from '@nats-io/transport-node';

@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { UseFilters, UseInterceptors } from '@nestjs/common';
 import { RpcException } from '@nestjs/microservices';
 import { StanBatch, durableQueue } from 'nestjs-stan';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 import { durableQueue, StanBatch, StanOutbox } from 'nestjs-stan';
 import type { StanContext } from 'nestjs-stan';
 import { fromPg, fromTypeOrm, PostgresEventStore } from 'nestjs-stan/postgres';

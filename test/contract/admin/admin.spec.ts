@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 import { once } from 'node:events';
 import { durableQueue, NonRetriableException } from 'nestjs-stan';
 import type { StanContext, StanSubscriptionOptions } from 'nestjs-stan';

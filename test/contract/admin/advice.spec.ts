@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 // Each test runs the command that a finding prints, beside a healthy service on the same subject.
 import { Controller } from '@nestjs/common';
 import { RetryLaterException, StanCron } from 'nestjs-stan';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';

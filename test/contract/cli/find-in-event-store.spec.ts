@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import { expect, it } from 'vitest';
 import { runCli } from '../../../lib/cli/run-cli.js';
 import { contract } from '../../support/contract.js';

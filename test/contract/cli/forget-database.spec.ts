@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import { expect, it } from 'vitest';
 import { contract } from '../../support/contract.js';
 import { createVersionedService } from '../../support/versioned-service.js';

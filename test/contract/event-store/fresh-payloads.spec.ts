@@ -1,3 +1,4 @@
+// @module-tag gate-on-jetstream
 import { durableQueue } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';
 import { expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import type { Type } from '@nestjs/common';
 import { Controller, Logger } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';

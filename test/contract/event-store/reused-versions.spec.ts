@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import { durableQueue, NonRetriableException, outboxEnvelope } from 'nestjs-stan';
 import type { StanEmitOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';

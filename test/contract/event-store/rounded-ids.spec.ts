@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { durableQueue, parseDeadLetter } from 'nestjs-stan';
 import type { LongIntegers, StanSubscriptionOptions } from 'nestjs-stan';
 import { MemoryEventStore } from 'nestjs-stan/testing';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import type { Type } from '@nestjs/common';
 import { Controller } from '@nestjs/common';
 import type { ModuleMetadata } from '@nestjs/common/interfaces/index.js';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { fromPg } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';
 import pg from 'pg';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-jetstream
 import { allowOutsideWrites, durableQueue, outboxEnvelope } from 'nestjs-stan';
 import { fromPg } from 'nestjs-stan/postgres';
 import type { StanSql } from 'nestjs-stan/postgres';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 // Operators change or reset streams and consumers under running services. Events must still be handled, or the log must
 // say why not.
 import { durableQueue } from 'nestjs-stan';

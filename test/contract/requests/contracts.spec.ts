@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { ClassSerializerInterceptor, Controller, UseFilters, UseInterceptors } from '@nestjs/common';
 import { MessagePattern, NatsRecordBuilder, Payload, RpcException } from '@nestjs/microservices';
 import { instanceToPlain, Transform } from 'class-transformer';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag gate-on-stan
 import { Catch, UseFilters } from '@nestjs/common';
 import type { ArgumentsHost } from '@nestjs/common';
 import { BaseRpcExceptionFilter, RpcException } from '@nestjs/microservices';

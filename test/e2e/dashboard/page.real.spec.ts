@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Controller } from '@nestjs/common';

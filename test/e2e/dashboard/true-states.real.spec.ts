@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { broadcast, NonRetriableException } from 'nestjs-stan';
 import type { StanServiceOptions, StanSubscriptionOptions } from 'nestjs-stan';
 import { fromPg, PostgresEventStore } from 'nestjs-stan/postgres';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { describe } from 'vitest';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { findRealServer, startRealServer } from '../../support/real-server.js';

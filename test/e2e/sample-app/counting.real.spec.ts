@@ -1,11 +1,15 @@
-import { brokers, describeBrokers } from '../../support/brokers.js';
+// @module-tag long
+import { describe } from 'vitest';
+import { brokers } from '../../support/brokers.js';
 import { countingSuite } from './counting.suite.js';
 import { usePostgres } from './database.js';
 
-const postgres = usePostgres();
+// Not describeBrokers(): this file runs in the project for the real STAN server.
+for (const row of brokers.filter(({ name }) => name === 'real' || name === 'jetstream')) {
+  if (row.missing && process.env['CI'] === 'true') throw new Error(`${row.title} is missing in CI: ${row.missing}`);
+  const skipped = row.missing ? ` (skipped: ${row.missing})` : '';
 
-describeBrokers(
-  'early and duplicate events',
-  (row) => countingSuite(row, postgres),
-  brokers.filter(({ name }) => name === 'real'),
-);
+  describe.skipIf(row.missing)(`early and duplicate events | ${row.title}${skipped}`, () => {
+    countingSuite(row, usePostgres());
+  });
+}

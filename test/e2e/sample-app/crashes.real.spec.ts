@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { brokers, describeBrokers } from '../../support/brokers.js';
 import { crashSuite } from './crashes.suite.js';
 import { usePostgres } from './database.js';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag long
 import { brokers, describeBrokers } from '../../support/brokers.js';
 import { crashSuite } from './crashes.suite.js';
 import { usePostgres } from './database.js';

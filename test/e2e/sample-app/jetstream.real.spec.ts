@@ -2,8 +2,6 @@ import { describe, expect, it } from 'vitest';
 import type { InstanceView } from '../../../sample-app/playground/shop/service-instance.js';
 import { brokers } from '../../support/brokers.js';
 import { eventually } from '../../support/wait.js';
-import { countingSuite } from './counting.suite.js';
-import { usePostgres } from './database.js';
 import { ask, startShopProcess } from './npm-start.js';
 import type { RunningShop } from './npm-start.js';
 
@@ -12,11 +10,6 @@ const row = brokers.find(({ name }) => name === 'jetstream')!;
 const { missing } = row;
 if (missing && process.env['CI'] === 'true') throw new Error(`${row.title} is missing in CI: ${missing}`);
 const skipped = missing ? ` (skipped: ${missing})` : '';
-
-describe.skipIf(missing)(`early and duplicate events | ${row.title}${skipped}`, () => {
-  const postgres = usePostgres();
-  countingSuite(row, postgres);
-});
 
 describe.for([
   { args: [], broker: 'nats-server with JetStream', skip: skipped },

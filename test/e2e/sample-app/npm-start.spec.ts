@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 import type { Browser } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { launchChromium, missingChromium, shows, withSkipReason } from '../../support/chromium.js';

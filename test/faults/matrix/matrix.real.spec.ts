@@ -1,3 +1,4 @@
+// @module-tag starts-first
 // Each role meets each fault of each dependency, on real servers. By default a fixed selection runs, with short timeouts.
 // `MATRIX=<regular expression>` selects cells by title, with default options unless `MATRIX_TIMEOUTS=short` is set.
 import pLimit from 'p-limit';

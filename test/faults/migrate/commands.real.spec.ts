@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';

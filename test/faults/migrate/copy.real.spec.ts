@@ -1,3 +1,4 @@
+// @module-tag long
 import { StanRecordBuilder } from 'nestjs-stan';
 import { describe, expect, it, vi } from 'vitest';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';

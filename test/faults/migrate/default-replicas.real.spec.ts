@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import { connectOperator, startCluster } from '../../support/delayed-ledger.js';
 import { startNatsWithConfig } from '../../support/nats-config.js';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import { finishMove } from '../../../lib/migrate/finish-move.js';
 import { openStreams } from '../../../lib/migrate/open-streams.js';

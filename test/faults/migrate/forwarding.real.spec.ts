@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import { JetStreamApiError } from '../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { rawHeaders } from '../../../lib/drivers/jetstream/connection/vendor-internals.js';

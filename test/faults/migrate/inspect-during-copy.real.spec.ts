@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';
 import { runCli } from '../../../lib/cli/run-cli.js';

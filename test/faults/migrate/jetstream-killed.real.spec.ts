@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import { JetStreamApiError } from '../../../lib/drivers/jetstream/connection/jetstream-api.js';
 import { moveService } from '../../../lib/migrate/positions/move-service.js';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { ServerStan } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { expect, it } from 'vitest';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { describe, expect, it, vi } from 'vitest';
 import { runMigrate } from '../../../lib/cli/migrate/run-migrate.js';
 import { copyChannels } from '../../../lib/migrate/copy/copy-channels.js';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { describe, expect, it } from 'vitest';
 import type { Driver } from '../../../lib/core/driver/driver.js';
 import { listServices } from '../../../lib/migrate/positions/list-services.js';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import { readChannels } from '../../../lib/migrate/endpoints/channel-state.js';
 import { readFirst } from '../../../lib/migrate/endpoints/first-event.js';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it } from 'vitest';
 import type { Driver } from '../../../lib/core/driver/driver.js';
 import { lookUpDurable } from '../../../lib/migrate/positions/stan-durable.js';

@@ -1,3 +1,4 @@
+// @module-tag long
 import { expect, it, vi } from 'vitest';
 import { StanDriver } from '../../../lib/drivers/stan/stan-driver.js';
 import { openCaughtUpStreams, openStreams } from '../../../lib/migrate/open-streams.js';

@@ -1,3 +1,4 @@
+// @module-tag starts-first
 import { expect, it } from 'vitest';
 import { pauseFor, systemClock } from '../../../lib/core/util/clock.js';
 import { finishMove } from '../../../lib/migrate/finish-move.js';

@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 /**
  * A service with `inbox`, `version`, `StanBatch`, the outbox and a cron job goes through a day on which commits fail or
  * lose their reply, publishes and dead letters are interrupted, and instances are killed or stopped.

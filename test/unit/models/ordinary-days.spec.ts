@@ -1,4 +1,5 @@
 // @module-tag slow
+// @module-tag starts-first
 /**
  * A few instances of a service go through a day of bursts, hot keys, slow runs, outages, deploys, scaling, pauses, silent
  * connections, restarts of the broker and retention limits.

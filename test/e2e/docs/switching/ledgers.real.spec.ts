@@ -1,3 +1,4 @@
+// @module-tag long
 // Follows each section of docs/reference/switching.md with its own code, beside the real old package. An old and a new
 // publisher each send half of the events.
 import { AckPolicy, jetstreamManager } from '@nats-io/jetstream';
