@@ -28,6 +28,7 @@ const serviceSections = {
 /** The same, with one list item per option. An exported `…Options` type that is missing here gets its own section. */
 const otherSections = {
   'emitAsync()': { StanEmitOptions: '' },
+  'Outbox schedules': { StanOutboxOptions: '' },
   'send()': { StanSendOptions: '' },
   'startService()': { StartServiceOptions: '' },
   'jetstream()': { JetStreamOptions: '', JetStreamStreamOptions: 'stream.', JetStreamNamedStreamOptions: 'declare[].' },

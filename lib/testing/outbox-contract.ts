@@ -6,6 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { StanEventStore } from '../core/store/event-store.js';
 import type {
   OutboxFiring,
+  OutboxReadScope,
   OutboxSchedule,
   OutboxScheduleInfo,
   OutboxSchedules,
@@ -266,6 +267,19 @@ const cases: Readonly<Record<string, (fixture: Fixture) => Promise<void>>> = {
     deepEqual(await other.outbox.stats(now), { waiting: 0, refused: 0, later: 0, oldestMs: 0 });
     equal(await other.outbox.round((round) => round.acquireLease('b', 1)), true);
   },
+  'finds the due time of a delayed event until it is ready, if it can': async ({ store, outbox, add, sweep }) => {
+    if (outbox.findDelayed === undefined) return;
+    const find = async (id: string, within: OutboxReadScope = committed): Promise<unknown> =>
+      outbox.findDelayed?.('orders', id, within);
+    await add({ id: 'ready' }, { id: 'other', subject: 'other', dueAtMs: now });
+    await store.transaction(async (tx) => {
+      await outbox.add(tx, createEvent({ id: 'delayed', dueAtMs: now }));
+      equal(await find('delayed', { tx }), now);
+    });
+    deepEqual([await find('delayed'), await find('ready'), await find('other')], [now, undefined, undefined]);
+    await sweep(now);
+    equal(await find('delayed'), undefined);
+  },
 };
 
 const scheduleCases: Readonly<Record<string, (fixture: ScheduleFixture) => Promise<void>>> = {
@@ -368,6 +382,20 @@ const scheduleCases: Readonly<Record<string, (fixture: ScheduleFixture) => Promi
     equal(await other.outbox.round(async (round) => round.fireSchedules?.(now, 100, async (due) => planDaily(due))), 0);
     deepEqual([await get('same'), await fire(now)], [createSchedule({ id: 'same' }), 1]);
   },
+  'lists the schedules of a subject by pages, if it can': async ({ store, schedules, save }) => {
+    if (schedules.list === undefined) return;
+    const own = ['a_%.(1', 'a_%.(2', 'a_%.(3'];
+    await save(...['ab%.(1', 'a_%x(1', 'A_%.(1', 'ba_%.(1', ...own.toReversed()].map((id) => ({ id })));
+    await save({ id: 'a_%.(0', subject: 'other' });
+    const list = async (afterId: string, within: OutboxReadScope, idPrefix = 'a_%.('): Promise<unknown> =>
+      (await schedules.list?.({ subject: 'orders', idPrefix, afterId, limit: 2 }, within))?.map(({ id }) => id);
+    deepEqual([await list('', committed), await list('a_%.(2', committed)], [own.slice(0, 2), own.slice(2)]);
+    await store.transaction(async (tx) => {
+      await schedules.delete(tx, { subject: 'orders', id: 'a_%.(1' });
+      await schedules.save(tx, [createSchedule({ id: 'ü \u{1F3AB}/1' })]);
+      deepEqual([await list('', { tx }), await list('', { tx }, 'ü \u{1F3AB}')], [own.slice(1), ['ü \u{1F3AB}/1']]);
+    });
+  },
   'counts a schedule only while it is due': async ({ outbox, save }) => {
     await save({ id: 'a' }, { id: 'b', dueAtMs: now + dayMs });
     deepEqual(await outbox.stats(now - 1), { waiting: 0, refused: 0, later: 0, oldestMs: 0 });
@@ -389,7 +417,7 @@ function toScheduleFixture(fixture: Fixture, schedules: OutboxSchedules): Schedu
     ...fixture,
     schedules,
     save: (...given) => store.transaction((tx) => schedules.save(tx, given.map(createSchedule))),
-    get: (id, subject = 'orders') => schedules.get({ subject, id }, { signal: new AbortController().signal }),
+    get: (id, subject = 'orders') => schedules.get({ subject, id }, committed),
     fire: (atMs, limit = 100, plan = planDaily) =>
       outbox.round(async (round) => {
         await round.inspect('a', []);
@@ -399,6 +427,7 @@ function toScheduleFixture(fixture: Fixture, schedules: OutboxSchedules): Schedu
 }
 
 const dayMs = 86_400_000;
+const committed = { signal: new AbortController().signal };
 
 function planDaily(due: readonly OutboxScheduleInfo[]): OutboxFiring[] {
   return due.map(({ id, dueAtMs }) => ({

@@ -84,7 +84,7 @@ export type ResolvedVersionOptions = Resolved<VersionOptions>;
 export class InboxOptions {
   /**
    * `'header'` uses the `id` of the publish. A function takes it from the payload, and returns a string or an
-   * integer.
+   * integer. With both, an occurrence of a schedule is identified by its own id.
    * `'delivery'` uses subject, sequence and timestamp, which detects redeliveries but not an event published twice.
    */
   @ExpectGiven(idExpected)

@@ -117,3 +117,21 @@ export function formatGroup({
 }): string {
   return owner === group ? group : `${owner}/${group}`;
 }
+
+/** `every 1 month (Europe/Berlin), from 2027-01-31 08:00, 12 times, missed: all` */
+export function formatSchedule(
+  schedule: Readonly<Record<'expression' | 'timeZone', string>> &
+    Readonly<Partial<Record<'from' | 'until' | 'missed', string | undefined>>> & {
+      readonly times?: number | undefined;
+    },
+  formatTime: (isoTime: string) => string,
+): string {
+  const { expression, timeZone, from, until, times, missed } = schedule;
+  return [
+    `${expression} (${timeZone})`,
+    ...(from === undefined ? [] : [`from ${formatTime(from)}`]),
+    ...(until === undefined ? [] : [`until ${formatTime(until)}`]),
+    ...(times === undefined ? [] : [formatCount(times, 'time')]),
+    ...(missed === undefined ? [] : [`missed: ${missed}`]),
+  ].join(', ');
+}

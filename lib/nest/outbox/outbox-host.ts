@@ -10,6 +10,7 @@ import { OutboxRelay } from '../../core/outbox/relay.js';
 import type { Problem } from '../../core/reports/problems.js';
 import type { StanEventStore } from '../../core/store/event-store.js';
 import { resolveTransaction } from '../../core/store/outbox-calls.js';
+import { endedMs } from '../../core/store/outbox-schedules.js';
 import type { OutboxSchedules } from '../../core/store/outbox-schedules.js';
 import type { OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
 import { scanTimeoutMs, waitForPrepare, withStoreTimeout } from '../../core/store/store-timeout.js';
@@ -70,12 +71,15 @@ export class OutboxHost {
     return this.opened;
   }
 
-  /** @param user - the option or method that needs them, for the error */
+  /** @param user - the method or feature that needs them, for the error */
   getSchedules(user: string): OutboxSchedules {
-    const { store, eventStore } = this.open();
-    if (store.schedules !== undefined) return store.schedules;
-    const conflict = `has no schedules in its outbox, which ${user} needs; implement OutboxStore.schedules, or use a built-in store`;
-    throw new InvalidOptionError('store', 'a store whose outbox has schedules', eventStore, { owner, conflict });
+    return this.open().store.schedules ?? this.rejectStore('OutboxStore.schedules', user);
+  }
+
+  /** For a custom store that lacks an optional member. */
+  rejectStore(member: string, user: string): never {
+    const conflict = `lacks ${member}, which ${user} needs; implement it, or use a built-in store`;
+    throw new InvalidOptionError('store', `a store with ${member}`, this.open().eventStore, { owner, conflict });
   }
 
   /** The transaction that `tx` stands for at this moment. */
@@ -155,7 +159,7 @@ export class OutboxHost {
     const dueAtMs = await withStoreTimeout(({ signal }) => schedules.findNextDueTime(afterMs, signal)).catch(
       () => undefined,
     );
-    if (dueAtMs !== undefined) this.stopClockAt(dueAtMs);
+    if (dueAtMs !== undefined && dueAtMs < endedMs) this.stopClockAt(dueAtMs);
   }
 
   private hasRelay(): boolean {

@@ -6,6 +6,7 @@ import type { OutboxCallQueue } from '../../core/store/outbox-call-queue.js';
 import { trackOutboxCall } from '../../core/store/outbox-calls.js';
 import { findOutboxIds } from '../../core/store/outbox-ids.js';
 import type { OutboxIds } from '../../core/store/outbox-ids.js';
+import { endedMs } from '../../core/store/outbox-schedules.js';
 import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
 import type { OutboxHost } from './outbox-host.js';
 
@@ -47,15 +48,16 @@ export class OutboxWriter {
       const { store } = host.open();
       await host.prepareInTransaction(tx, subject);
       this.assertSameTransaction(subject);
-      const wasDelayed = await store.cancel(tx, subject, id, this.queue);
-      this.assertSameTransaction(subject);
+      // Like `add()`, it locks the schedule before the delayed event.
       const [schedule] = (await store.schedules?.lock(tx, [{ subject, id }])) ?? [];
+      this.assertSameTransaction(subject);
+      const wasDelayed = await store.cancel(tx, subject, id, this.queue);
       if (schedule === undefined) return wasDelayed;
-      const occurrences = await host.scheduler.getDueOccurrences([schedule], host.now());
+      const occurrences = await host.scheduler.planCancel(schedule);
       this.assertSameTransaction(subject);
       await store.schedules?.delete(tx, schedule, this.queue);
       await this.writeEvents(subject, occurrences);
-      return true;
+      return wasDelayed || schedule.dueAtMs < endedMs;
     });
   }
 
@@ -93,11 +95,15 @@ export class OutboxWriter {
   }
 
   private async saveSchedules(subject: string, added: readonly NewSchedule[]): Promise<void> {
-    const store = this.host.getSchedules('the option "cron"');
+    const store = this.host.getSchedules('a schedule');
     this.assertSameTransaction(subject);
-    const { schedules, occurrences } = await this.host.scheduler.planSave(store, this.tx, added);
+    const { schedules, ended, occurrences } = await this.host.scheduler.planSave(store, this.tx, added);
     this.assertSameTransaction(subject);
-    await store.save(this.tx, schedules, this.queue);
+    if (schedules.length > 0) await store.save(this.tx, schedules, this.queue);
+    for (const name of ended) {
+      this.assertSameTransaction(subject);
+      await store.delete(this.tx, name, this.queue);
+    }
     await this.writeEvents(subject, occurrences);
   }
 
@@ -138,7 +144,7 @@ export class OutboxWriter {
 }
 
 export interface AddedEvent extends EncodedEvent {
-  /** Set if it has the option `cron`. */
+  /** Set if it has `cron` or `every`. */
   readonly schedule?: NewSchedule;
 }
 

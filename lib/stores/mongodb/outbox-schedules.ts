@@ -3,8 +3,11 @@ import { randomUUID } from 'node:crypto';
 import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import type {
   OutboxOccurrence,
+  OutboxReadScope,
   OutboxSchedule,
+  OutboxScheduleInfo,
   OutboxScheduleName,
+  OutboxScheduleQuery,
   OutboxSchedules,
 } from '../../core/store/outbox-schedules.js';
 import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
@@ -25,12 +28,21 @@ export class MongoSchedules<Session> implements OutboxSchedules<Session> {
 
   async get(
     { subject, id }: OutboxScheduleName,
-    within: { readonly tx: Session } | { readonly signal: AbortSignal },
+    within: OutboxReadScope<Session>,
   ): Promise<OutboxSchedule | undefined> {
-    if ('tx' in within) return (await this.lock(within.tx, [{ subject, id }]))[0];
-    const { events } = await this.outbox.getCollections(storeTimeoutMs);
-    const found = await events.findOne({ service: this.service, subject, id, isDelayed: true });
-    return found === null ? undefined : toSchedule(found as unknown as OutboxDocument);
+    const filter = { service: this.service, subject, id, isDelayed: true };
+    const [found] = await this.outbox.findDocuments(within, subject, filter);
+    return found === undefined ? undefined : toSchedule(found);
+  }
+
+  async list(query: OutboxScheduleQuery, within: OutboxReadScope<Session>): Promise<OutboxScheduleInfo[]> {
+    const { subject, idPrefix, afterId, limit } = query;
+    // The server's dialect lacks some escapes of `RegExp.escape()`.
+    const $regex = `^${idPrefix.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&')}`;
+    const filter = { service: this.service, subject, id: { $gt: afterId, $regex }, isDelayed: true };
+    const options = { sort: { id: 1 }, limit, projection: { payload: 0 } };
+    const found = await this.outbox.findDocuments(within, subject, filter, options);
+    return found.map(({ id, headerText, addedAtMs }) => ({ subject, id, headerText, dueAtMs: addedAtMs }));
   }
 
   /** It needs no lock: the write that follows conflicts with any change after the transaction's snapshot. */
@@ -38,7 +50,7 @@ export class MongoSchedules<Session> implements OutboxSchedules<Session> {
     const schedules: OutboxSchedule[] = [];
     for (const [subject, ofSubject] of Map.groupBy(names, (name) => name.subject)) {
       const filter = { service: this.service, subject, id: { $in: ofSubject.map(({ id }) => id) }, isDelayed: true };
-      for (const found of await this.outbox.findDocuments(tx, subject, filter)) schedules.push(toSchedule(found));
+      for (const found of await this.outbox.findDocuments({ tx }, subject, filter)) schedules.push(toSchedule(found));
     }
     return schedules;
   }
@@ -63,7 +75,12 @@ export class MongoSchedules<Session> implements OutboxSchedules<Session> {
 /** The operations of the outbox that also serve its schedules. */
 interface ScheduleHost<Session> {
   getCollections(timeoutMs?: number): Promise<OutboxCollections>;
-  findDocuments(tx: Session, subject: string, filter: object): Promise<OutboxDocument[]>;
+  findDocuments(
+    within: OutboxReadScope<Session>,
+    subject: string,
+    filter: object,
+    options?: object,
+  ): Promise<OutboxDocument[]>;
   writeDocuments(tx: Session, service: string, events: readonly NewOutboxEvent[]): Promise<unknown>;
   deleteDelayedDocument(tx: Session, service: string, subject: string, id: string): Promise<boolean>;
 }
@@ -72,13 +89,17 @@ export function toSchedule({ subject, id, headerText, addedAtMs, payload, ttlMs 
   return { subject, id, headerText, dueAtMs: addedAtMs, payload: toBuffer(payload), ttlMs: ttlMs ?? undefined };
 }
 
-export function toOccurrenceDocument(schedule: OutboxDocument, occurrence: OutboxOccurrence): OutboxDocument {
+export function toOccurrenceDocument(
+  schedule: OutboxDocument,
+  occurrence: OutboxOccurrence,
+  position = occurrence.addedAtMs * 1_000,
+): OutboxDocument {
   return {
     ...schedule,
     ...occurrence,
     _id: randomUUID(),
     service: schedule.service.slice(scheduleServicePrefix.length),
-    position: occurrence.addedAtMs * 1_000,
+    position,
     isDelayed: false,
     dueAtMs: null,
   };

@@ -5,15 +5,16 @@ import { NoTransactionError } from '../../core/errors/delivery.js';
 import { describeValue } from '../../core/errors/describe.js';
 import { createDroppedError } from '../../core/store/dropped-tables.js';
 import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
+import type { OutboxReadScope } from '../../core/store/outbox-schedules.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
 import { scanTimeoutMs, storeTimeoutMs } from '../../core/store/store-timeout.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
 import type { StanMongo } from './adapters.js';
-import { foundDocument } from './documents.js';
 import { findMissingCollections, hasCode, ignoreCode, loseRace, namespaceExists, unauthorized } from './driver.js';
 import type { MongoAddress, MongoDatabase, MongoSession } from './driver.js';
 import { getOutboxCollections, readOutboxStats } from './outbox-collections.js';
 import type { OutboxCollections, OutboxDocument } from './outbox-collections.js';
+import { reservePositions } from './outbox-positions.js';
 import { MongoOutboxRound } from './outbox-round.js';
 import type { TransactionHandle } from './outbox-round.js';
 import { MongoSchedules } from './outbox-schedules.js';
@@ -79,11 +80,22 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     return this.deleteDelayedDocument(tx, this.setup.service, subject, id);
   }
 
-  async findDocuments(tx: Session, subject: string, filter: object): Promise<OutboxDocument[]> {
-    const transaction = this.identify(tx);
-    const { events } = await this.getCollections();
-    const session = assertInTransaction(tx, transaction, subject);
-    return (await events.find(filter, { session }).toArray()) as unknown as OutboxDocument[];
+  async findDelayed(subject: string, id: string, within: OutboxReadScope<Session>): Promise<number | undefined> {
+    const filter = { service: this.setup.service, subject, id, isDelayed: true };
+    const [found] = await this.findDocuments(within, subject, filter, { projection: { payload: 0 } });
+    return found?.dueAtMs ?? undefined;
+  }
+
+  async findDocuments(
+    within: OutboxReadScope<Session>,
+    subject: string,
+    filter: object,
+    options?: object,
+  ): Promise<OutboxDocument[]> {
+    const transaction = 'tx' in within ? this.identify(within.tx) : undefined;
+    const { events } = await this.getCollections('tx' in within ? undefined : storeTimeoutMs);
+    const scope = 'tx' in within && { session: assertInTransaction(within.tx, transaction, subject) };
+    return (await events.find(filter, { ...options, ...scope }).toArray()) as unknown as OutboxDocument[];
   }
 
   async writeDocuments(
@@ -96,11 +108,10 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     const getSession = (): MongoSession => assertInTransaction(tx, transaction, added[0]?.subject ?? '');
     const { events, keys } = await this.getCollections();
     this.warnIfOtherHosts(getSession());
-    const positions = await reservePositions(keys, service, added, getSession);
+    const takePosition = await reservePositions(keys, service, added, getSession);
     const [inserted, upserts]: [object[], object[]] = [[], []];
     for (const { subject, id, key, headerText, payload, ttlMs, addedAtMs, dueAtMs } of added) {
-      const position = key === undefined ? addedAtMs * 1_000 : Number(positions.get(key));
-      if (key !== undefined) positions.set(key, position + 1);
+      const position = key === undefined ? addedAtMs * 1_000 : takePosition(key);
       const identity = { service, subject, id, isDelayed: dueAtMs !== undefined };
       const content = { headerText, payload, bytes: payload.length, ttlMs: ttlMs ?? null, addedAtMs, position };
       const state = { key: key ?? null, dueAtMs: dueAtMs ?? null, refusals: 0, error: null };
@@ -185,43 +196,4 @@ function assertInTransaction(tx: unknown, transaction: unknown, subject: string)
   const session = tx as Partial<MongoSession> | null | undefined;
   if (session?.inTransaction?.() === true && session.transaction === transaction) return tx as MongoSession;
   throw new NoTransactionError(subject, { outboxTx: { received: tx } });
-}
-
-/**
- * Returns the first of the positions for the events of each key. It updates the key's document, so that two transactions with
- * the same key conflict and one is retried. A position is at least the server's time in microseconds, so it keeps growing after
- * the document has expired.
- */
-async function reservePositions(
-  keys: OutboxCollections['keys'],
-  service: string,
-  events: readonly NewOutboxEvent[],
-  getSession: () => MongoSession,
-): Promise<Map<string, number>> {
-  const counts = new Map<string, number>();
-  for (const { key } of events) if (key !== undefined) counts.set(key, (counts.get(key) ?? 0) + 1);
-  const first = { $max: [{ $add: ['$position', 1] }, { $multiply: [{ $toLong: '$$NOW' }, 1_000] }] };
-  const changes = [...counts].map(([key, count]) => ({
-    filter: { _id: { service, key } },
-    update: [{ $set: { position: { $add: [first, count - 1] }, usedAt: '$$NOW' } }],
-    upsert: true,
-  }));
-  const [change] = changes;
-  if (change === undefined) return new Map();
-  let found: unknown[];
-  if (changes.length === 1) {
-    const options = { session: getSession(), upsert: true, returnDocument: 'after', returnOriginal: false };
-    found = [foundDocument(await keys.findOneAndUpdate(change.filter, change.update, options).catch(loseRace))];
-  } else {
-    const updates = changes.map((updateOne) => ({ updateOne }));
-    await keys.bulkWrite(updates, { session: getSession() }).catch(loseRace);
-    const filter = { _id: { $in: changes.map(({ filter: { _id } }) => _id) } };
-    found = await keys.find(filter, { session: getSession() }).toArray();
-  }
-  const documents = found as { readonly _id: { readonly key: string }; readonly position: number }[];
-  // Looked up in the form in which BSON stores a key, which replaces a lone surrogate.
-  const lastPositions = new Map(documents.map(({ _id, position }) => [_id.key, position]));
-  return new Map(
-    [...counts].map(([key, count]) => [key, Number(lastPositions.get(Buffer.from(key).toString())) - count + 1]),
-  );
 }

@@ -1,5 +1,5 @@
 // An instance of the service in outbox-schedules.spec.ts: `node scheduled-member.mjs '{"url":…}'`. It also runs on the last
-// release, where the test sends it no edits. The handler records its effect in its transaction.
+// release, where the test saves only plain cron schedules. The handler records its effect in its transaction.
 import 'reflect-metadata';
 import { Controller, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -11,14 +11,19 @@ import pg from 'pg';
 
 const { url, clusterId, broker, databaseUrl, release } = JSON.parse(process.argv[2]);
 
-class Reports {
-  async send(context) {
-    await context.getTransaction().query('INSERT INTO effects VALUES ($1, $2)', [context.getEventId(), release]);
-  }
+const inbox = { id: 'header' };
+const inOrder = broker === 'jetstream' && { lane: ({ plan }) => plan, singleActive: true };
+class Reports {}
+for (const [subject, options] of Object.entries({ 'report.due': { inbox }, 'renewal.due': { inbox, ...inOrder } })) {
+  Reports.prototype[subject] = (context) =>
+    context.getTransaction().query('INSERT INTO effects VALUES ($1, $2)', [context.getEventId(), release]);
+  Ctx()(Reports.prototype, subject, 0);
+  StanEventPattern(subject, options)(
+    Reports.prototype,
+    subject,
+    Object.getOwnPropertyDescriptor(Reports.prototype, subject),
+  );
 }
-Ctx()(Reports.prototype, 'send', 0);
-const descriptor = Object.getOwnPropertyDescriptor(Reports.prototype, 'send');
-StanEventPattern('report.due', { inbox: { id: 'header' } })(Reports.prototype, 'send', descriptor);
 Controller()(Reports);
 
 const store = new PostgresEventStore(fromPg(new pg.Pool({ connectionString: databaseUrl })), { sweepMs: 200 });
@@ -38,14 +43,17 @@ const app = await NestFactory.create(AppModule, { logger: ['error', 'warn'] });
 await startService(app);
 const outbox = app.get(StanOutbox);
 
-// Each message has the options of schedules to save. One without `cron` is cancelled.
+function apply(tx, options) {
+  if (options.every !== undefined)
+    return outbox.add(tx, 'renewal.due', { plan: options.id }, { ...options, from: new Date(options.from) });
+  return options.cron === undefined
+    ? outbox.cancel(tx, 'report.due', options.id)
+    : outbox.add(tx, 'report.due', {}, options);
+}
+
+// Each message has the options of schedules to save. One with only an id is cancelled.
 process.on('message', async (edits) => {
-  for (const options of edits)
-    await store.transaction((tx) =>
-      options.cron === undefined
-        ? outbox.cancel(tx, 'report.due', options.id)
-        : outbox.add(tx, 'report.due', {}, options),
-    );
+  for (const options of edits) await store.transaction((tx) => apply(tx, options));
   process.send('saved');
 });
 process.once('disconnect', () => process.exit());

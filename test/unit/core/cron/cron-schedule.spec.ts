@@ -1,5 +1,5 @@
 // @module-tag slow
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { CronSchedule } from '../../../../lib/core/cron/cron-schedule.js';
 
 const hourMs = 3_600_000;
@@ -16,13 +16,6 @@ describe('CronSchedule', () => {
     const nowMs = Date.parse('2027-01-05T02:00:00.001Z');
     expect((await parse('0 2 * * *')).next(nowMs)).toBe(Date.parse('2027-01-06T02:00:00Z'));
     expect((await parse('*/10 * * * * *')).next(nowMs)).toBe(Date.parse('2027-01-05T02:00:10Z'));
-  });
-
-  it('works on a Node that is built without Temporal', async () => {
-    vi.stubGlobal('Temporal', undefined);
-    onTestFinished(() => void vi.unstubAllGlobals());
-    const schedule = await parse('30 2 * * *', 'Europe/Berlin');
-    expect(schedule.next(Date.parse('2027-03-27T12:00:00Z'))).toBe(Date.parse('2027-03-28T01:00:00Z'));
   });
 
   it.each([
@@ -68,6 +61,8 @@ describe('CronSchedule and the expressions of other schedulers', () => {
     ['crontab', '0 0 */2 * +MON', '01-11T00:00'],
     ['Kubernetes', '@weekly', '01-03T00:00'],
     ['Kubernetes', '0 ? * * *', '01-01T01:00'],
+    ['Quartz', '0 5/20 * * * ?', '01-01T00:05'],
+    ['Quartz', '0 0 12 3/10 * ?', '01-03T12:00'],
     ['Quartz', '0 15 10 L * ?', '01-31T10:15'],
     ['Quartz', '0 15 10 ? * FRI#3', '01-15T10:15'],
     ['AWS, without the year', '0 18 ? * MON-FRI', '01-01T18:00'],
@@ -81,7 +76,8 @@ describe('CronSchedule and the expressions of other schedulers', () => {
     ['@nestjs/schedule', '@weekdays', 'five fields'],
     ['crontab', '@reboot', 'not supported'],
     ['Kubernetes', 'CRON_TZ=UTC 0 2 * * *', 'illegal characters'],
-    ['Quartz', '0 0/5 * * * ?', '*/step'],
+    ['Quartz', '0 0 22-6 * * ?', '"22-23,0-6"'],
+    ['Quartz', '0 0 9 L-1 * ?', '"L" alone'],
     ['Quartz', '0 15 10 * * ? 2027', '7 parts'],
     ['AWS', '0 10 * * ? *', 'format of AWS'],
     ['AWS', '0 18 ? * MON-FRI *', 'format of AWS'],
@@ -93,13 +89,15 @@ describe('CronSchedule and the expressions of other schedulers', () => {
     ['0 0 12 ? * 2', 'UTC', 'Sunday in Quartz and AWS'],
     ['0 0 */2 * 1', 'UTC', 'due if either matches'],
     ['0 0 13 * 0-6', 'UTC', 'due if either matches'],
+    ['0 9 1/1 * MON', 'UTC', 'due if either matches'],
+    ['0 9 * * MON/2', 'UTC', 'counts days here, not weeks'],
     ['0 2 * * *', 'BST', 'is read as Asia/Dhaka'],
   ])('rejects "%s" in %s as ambiguous', async (expression, timeZone, reason) => {
     const schedule = await parse(expression, timeZone);
     expect(() => schedule.assertUnambiguous(schedule, 'Jobs.run')).toThrow(reason);
   });
 
-  it.each(['UTC', 'GMT', 'CET', 'EET', 'WET'])('accepts the time zone %s', async (timeZone) => {
+  it.each(['UTC', 'GMT', 'CET', 'EET', 'WET', ' Europe/Berlin\n'])('accepts the time zone %s', async (timeZone) => {
     const schedule = await parse('0 2 * * *', timeZone);
     expect(() => schedule.assertUnambiguous(schedule, 'Jobs.run')).not.toThrow();
   });

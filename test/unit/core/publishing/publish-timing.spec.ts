@@ -22,8 +22,8 @@ describe('the schedule and TTL of an event', () => {
 
   it.each<[string, object, RegExp]>([
     ['both delayMs and at', { delayMs: 1, at: new Date() }, /"delayMs".*cannot be combined with "at"/],
-    ['an invalid date', { at: new Date('soon') }, /"at".*valid Date/],
-    ['a date as a string', { at: '2030-01-01T00:00:00Z' }, /"at".*valid Date/],
+    ['an invalid date', { at: new Date('soon') }, /"at".*valid date/],
+    ['a date as a string', { at: '2030-01-01T00:00:00Z' }, /"at".*valid date/],
     ["a date after the server's range", { at: new Date('3000-01-01') }, /"at".*2262/],
     ["a date before the server's range", { at: new Date('0001-01-01') }, /"at".*1678/],
     ['an infinite negative delay', { delayMs: -Infinity }, /"delayMs".*number of milliseconds/],
