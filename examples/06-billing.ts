@@ -1,7 +1,7 @@
 /*
- * Subscription billing on two instances (see billing/billing.module.ts): a nightly run, a provider that allows five
- * requests a second, retries after an hour and a day, and a suspended account if all of them fail. A request to pay
- * an overdue invoice fails with a typed error (see billing/payments.ts).
+ * Subscription billing on two instances (see billing/billing.module.ts): a nightly run, monthly renewals, a provider that
+ * allows five requests a second, retries after an hour and a day, and a suspended account if all of them fail. A request to
+ * pay an overdue invoice fails with a typed error (see billing/payments.ts).
  */
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,6 +12,7 @@ import { MemoryEventStore } from 'nestjs-stan/testing';
 import { RateLimiterMemory } from 'rate-limiter-flexible';
 import { BillingModule } from './billing/billing.module.js';
 import { payments } from './billing/payments.js';
+import { Renewals } from './billing/renewals.js';
 import { Accounts, PaymentProvider } from './billing/stand-ins.js';
 import { Statements } from './billing/statements.js';
 
@@ -50,6 +51,13 @@ const second = await startInstance();
 await store.transaction((tx) => first.get(Statements).choose(tx, 'ada', '0 9 * * MON', 'Europe/Berlin'));
 const schedule = await second.get(StanOutbox).getSchedule('statement.due', 'ada');
 console.log(`ada's next statement is due at ${schedule?.nextDueAt.toISOString()}`);
+
+// Twelve monthly instalments: see billing/renewals.ts.
+const start = Temporal.Now.zonedDateTimeISO('Europe/Berlin').add({ years: 1 }).with({ month: 1, day: 31 }).startOfDay();
+await store.transaction((tx) => first.get(Renewals).subscribe(tx, 'ivy', start));
+const dates = await second.get(StanOutbox).previewSchedule({ every: { months: 1 }, from: start }, 3);
+const format = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'long', timeZone: start.timeZoneId });
+console.log(`ivy's first instalments are due on ${dates.map((date) => format.format(date)).join(', ')}`);
 
 // Runs the nightly job now instead of at 2:00.
 const dueAt = new Date().toISOString();

@@ -5,6 +5,7 @@ import { StanContext, StanCron, StanEventPattern, StanModule, StanOutbox, StanTr
 import type { StanCronEvent, StanServiceOptions } from 'nestjs-stan';
 import { jetstream } from 'nestjs-stan/jetstream';
 import { Payments, payments } from './payments.js';
+import { Renewals } from './renewals.js';
 import { Accounts, PaymentProvider } from './stand-ins.js';
 import type { Invoice } from './stand-ins.js';
 import { Statements } from './statements.js';
@@ -39,6 +40,7 @@ class Billing {
       if (!context.isLastAttempt()) throw error;
       this.accounts.markOverdue(invoice);
       this.accounts.suspend(invoice.customer);
+      await this.outbox.cancel(context.getTransaction(), 'renewal.due', invoice.customer);
       await this.outbox.add(context.getTransaction(), 'account.suspended', { customer: invoice.customer });
       return;
     }
@@ -46,7 +48,7 @@ class Billing {
   }
 }
 
-@Module({ controllers: [Statements, Billing, Payments] })
+@Module({ controllers: [Statements, Renewals, Billing, Payments] })
 export class BillingModule {
   /** One instance of the service. All instances get the same store, limiter, accounts and provider. */
   static register({ accounts, provider, ...options }: BillingOptions): DynamicModule {

@@ -2,12 +2,13 @@
 import { Controller, Module } from '@nestjs/common';
 import { Payload } from '@nestjs/microservices';
 import type { StanCronEvent } from 'nestjs-stan';
-import { ClientStan, ServerStan, StanCron, StanModule } from 'nestjs-stan';
+import { ClientStan, ServerStan, StanCron, StanModule, StanOutbox } from 'nestjs-stan';
 import { MemoryEventStore, StanTestHarness } from 'nestjs-stan/testing';
 import type { StanTestHarnessOptions } from 'nestjs-stan/testing';
 import { describe, expect, it } from 'vitest';
 import { BillingModule } from '../../../examples/billing/billing.module.js';
 import { payments } from '../../../examples/billing/payments.js';
+import { Renewals } from '../../../examples/billing/renewals.js';
 import { Accounts, PaymentProvider } from '../../../examples/billing/stand-ins.js';
 import { Statements } from '../../../examples/billing/statements.js';
 import { cleanUpAfterTest } from '../../support/cleanup.js';
@@ -166,6 +167,35 @@ describe('the billing example', () => {
         .catch((error: unknown) => (payments.isError(error, 'overdue.pay') ? error.code : error));
 
     expect([await pay(), await pay(), await pay()]).toEqual(['DECLINED', { invoiceId: 'ada-1' }, 'NOT_FOUND']);
+  });
+
+  it('bills a year of instalments from the 31st, and stops for an account that never pays', async () => {
+    const [accounts, provider] = [new Accounts(new Map()), new PaymentProvider({ dan: Infinity })];
+    const rateLimiters = { provider: { consume: () => Promise.resolve() } };
+    const store = new MemoryEventStore();
+    const module = BillingModule.register({ accounts, provider, rateLimiters, store });
+    const harness = await StanTestHarness.start({ broker: 'jetstream', module, schedules: false, virtualDate: true });
+    cleanUpAfterTest(() => harness.close());
+    const start = Temporal.ZonedDateTime.from('2080-01-31T09:00[Europe/Berlin]');
+    const subscribe = (customer: string) =>
+      store.transaction((tx) => harness.get(Renewals).subscribe(tx, customer, start));
+    await subscribe('dan');
+
+    // The form is saved again in June, and after the last instalment.
+    for (const date of ['2080-06-15', '2081-01-15', '2082-01-01']) {
+      await subscribe('ivy');
+      await harness.advance(Date.parse(date) - Date.now());
+    }
+
+    const winter = (...days: string[]) => days.map((day) => `ivy-2080-${day}T08:00:00.000Z`);
+    const summer = (...days: string[]) => days.map((day) => `ivy-2080-${day}T07:00:00.000Z`);
+    expect(accounts.paid.map(({ id }) => id)).toEqual([
+      ...winter('01-31', '02-29'),
+      ...summer('03-31', '04-30', '05-31', '06-30', '07-31', '08-31', '09-30'),
+      ...winter('10-31', '11-30', '12-31'),
+    ]);
+    expect(accounts.suspended).toEqual(['dan']);
+    expect(await harness.get(StanOutbox).listSchedules('renewal.due')).toEqual({ items: [] });
   });
 
   it('bills a month on two instances, retries after an hour and a day, and suspends an account that never pays', async () => {
