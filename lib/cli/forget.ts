@@ -5,7 +5,7 @@ import { parseText } from '../core/options/parse-settings.js';
 import { formatCount } from '../core/util/format.js';
 import { printWarnings, withAdmin } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
-import { CommandError, printMessage, UsageError } from './shared/cli-io.js';
+import { askToConfirm, printMessage, UsageError } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, typedFlags } from './shared/connection.js';
 import { printTable } from './shared/output.js';
@@ -91,10 +91,7 @@ async function ask(io: CliIo, what: string, { durables, records }: ForgetResult)
     records === undefined
       ? `Forget ${what} on these channels${loss}?`
       : `Forget ${what}, and delete ${formatCounts(records)} from the event store?`;
-  const reply = await io.ask(`${question} [y/N] `);
-  if (reply === undefined)
-    throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');
-  if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
+  await askToConfirm(io, question);
 }
 
 function formatCounts({ versions, inbox, parked, runs }: NonNullable<ForgetResult['records']>): string {

@@ -8,7 +8,7 @@ import { parseText } from '../core/options/parse-settings.js';
 import { formatAge, formatBytes, formatCount } from '../core/util/format.js';
 import { printWarnings } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
-import { CommandError, printLine, printMessage } from './shared/cli-io.js';
+import { askToConfirm, CommandError, printLine, printMessage } from './shared/cli-io.js';
 import { acceptConnectionFlags } from './shared/connection.js';
 import { describeMissingOutbox, withStores } from './shared/database.js';
 import type { DatabaseFlags } from './shared/database.js';
@@ -117,7 +117,7 @@ async function discardEvent(
   let name = '';
   const confirm = async ({ state, service, subject }: OutboxItem, payload: Buffer): Promise<void> => {
     name = `the ${state === 'later' ? 'delayed' : state} event of ${service} on ${subject}`;
-    if (!isConfirmed) await askToDiscard(`Discard ${printable(name)}? It will never be published.`, io);
+    if (!isConfirmed) await askToConfirm(io, `Discard ${printable(name)}? It will never be published.`);
     printMessage(io.stdout, formatPayload(payload));
   };
   const { warnings } = await outbox.discard({ ...request, confirm });
@@ -132,16 +132,9 @@ async function discardSubject(
 ): Promise<void> {
   const confirm: OutboxDiscardAllRequest['confirm'] = async ({ waiting, refused, later }, services) => {
     const events = `${refused} refused, ${waiting} waiting and ${later} delayed events of ${services.join(', ')} on ${request.subject}`;
-    await askToDiscard(`Discard ${printable(events)}? They will never be published, and no copy is printed.`, io);
+    await askToConfirm(io, `Discard ${printable(events)}? They will never be published, and no copy is printed.`);
   };
   const { done, warnings } = await outbox.discardAll(isConfirmed ? request : { ...request, confirm, keepsNew: true });
   printWarnings(io, warnings);
   printMessage(io.stdout, `discarded ${formatCount(done, 'event')} on ${request.subject}`);
-}
-
-async function askToDiscard(question: string, io: CliIo): Promise<void> {
-  const reply = await io.ask(`${question} [y/N] `);
-  if (reply === undefined)
-    throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');
-  if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
 }

@@ -132,7 +132,7 @@ const commands: readonly CliCommand[] = [
   },
   {
     name: 'schedules',
-    help: 'list the @StanCron jobs and outbox schedules, or run one now',
+    help: 'list the @StanCron jobs and outbox schedules, run one now, or cancel some',
     run: async (argv, io) => (await import('./schedules.js')).runSchedules(argv, io),
   },
   {

@@ -2,9 +2,11 @@
 import type { StanContext, StanEventStore } from 'nestjs-stan';
 import { StanOutbox } from 'nestjs-stan';
 import { StanAdmin } from 'nestjs-stan/admin';
+import { StanBroker } from 'nestjs-stan/broker';
 import { MongoEventStore, fromMongo } from 'nestjs-stan/mongodb';
 import { PostgresEventStore, fromPg } from 'nestjs-stan/postgres';
 import { describe, expect, it, vi } from 'vitest';
+import { endedMs } from '../../lib/core/store/outbox-schedules.js';
 import { cleanUpAfterTest } from '../support/cleanup.js';
 import { contract, listenerFor, upTo } from '../support/contract.js';
 import { fresh } from '../support/fresh.js';
@@ -32,6 +34,33 @@ describe('outbox schedules on Postgres', () => {
       move: (from, to) => update('service = $2 WHERE service = $1', from, to),
     };
   });
+
+  it.for(['schedules', 'delayed events'])(
+    'two calls that replace %s in opposite orders do not deadlock',
+    async (kind) => {
+      const store = new PostgresEventStore(fromPg(postgres.pool), { schema: postgres.schema() });
+      const broker = await StanBroker.start({ port: 0 });
+      cleanUpAfterTest(() => broker.close());
+      const { app } = await startServiceApp(broker, { options: { service: 'reports', store, outbox: true } });
+      const timing = kind === 'schedules' ? leapDay : { delayMs: 3_600_000 };
+      const addMany = (tx, ids: string[]) =>
+        app.get(StanOutbox).addMany(
+          tx,
+          ids.map((id) => ({ subject: 'report', data: {}, options: { id, ...timing } })),
+        );
+      const ids = ['a', 'm', 'z'];
+      await store.transaction((tx) => addMany(tx, ids));
+      const waiting = `SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()`;
+      let calls: Promise<unknown>[] = [];
+      // Both calls wait for this transaction, after each has locked what it can.
+      await store.transaction(async (tx) => {
+        await addMany(tx, ['m']);
+        calls = [ids, ids.toReversed()].map((list) => store.transaction((other) => addMany(other, list)));
+        await eventually(async () => (await postgres.pool.query(waiting)).rowCount! >= 2, patient);
+      });
+      expect(await Promise.allSettled(calls)).toMatchObject([{ status: 'fulfilled' }, { status: 'fulfilled' }]);
+    },
+  );
 
   it('are not read by the statements of an idle instance', async () => {
     const schema = postgres.schema();
@@ -126,6 +155,29 @@ interface Database {
 }
 
 function workEndToEnd(create: () => Database): void {
+  it('adds each occurrence once, behind the earlier ones of its key, and deletes a schedule with its last', async () => {
+    const { store } = create();
+    await store.prepare();
+    const outbox = store.openOutbox!('reports', () => undefined);
+    await outbox.prepare();
+    const content = { subject: 'report', id: 'a', payload: Buffer.alloc(0), ttlMs: undefined };
+    // A save has written the first missed due time.
+    await store.transaction(async (tx) => {
+      await outbox.schedules!.save(tx, [{ ...content, headerText: '', dueAtMs: 2_000 }]);
+      await outbox.add(tx, { ...content, key: 'k', headerText: '1000', addedAtMs: 1_000, dueAtMs: undefined });
+    });
+    const query = { limit: 10, maxBytes: 1e6, exceptRefs: [], exceptSubjects: [] };
+    const occurrence = { id: 'a@2000', key: 'k', headerText: '2000', addedAtMs: 2_000 };
+    const inRound = await outbox.round(async (round) => {
+      await round.fireSchedules!(3_000, 10, async () => [{ occurrence, nextMs: endedMs }]);
+      return round.read(query);
+    });
+    expect(inRound.map(({ key, headerText }) => `${key} ${headerText}`)).toEqual(['k 1000', 'k 2000']);
+    // With other refs after the commit, the relay would publish them again.
+    expect(await outbox.round((round) => round.read(query))).toEqual(inRound);
+    expect(await outbox.schedules!.get(content, { signal: new AbortController().signal })).toBeUndefined();
+  });
+
   contract(
     'with a service',
     (t) => {
@@ -160,8 +212,10 @@ function workEndToEnd(create: () => Database): void {
         await makeDue(dueAt.getTime());
         await eventually(async () => runs.length >= ids.length && (await outbox.stats()).waiting === 0, patient);
         // A lease that expires on a busy machine may repeat a publish, but never under another id.
-        expect(new Set(runs.map(({ id }) => id))).toEqual(new Set(ids.map((id) => `${id}@${dueAt.toISOString()}`)));
-        expect(runs).toContainEqual({ id: `1@${dueAt.toISOString()}`, data: { tenant: '1' }, dueAt });
+        expect(new Set(runs.map(({ id }) => id))).toEqual(
+          new Set(ids.map((id) => `${subject}/${id}@${dueAt.toISOString()}`)),
+        );
+        expect(runs).toContainEqual({ id: `${subject}/1@${dueAt.toISOString()}`, data: { tenant: '1' }, dueAt });
         expect(await outbox.getSchedule(subject, '1')).toEqual(before);
       });
 
@@ -175,7 +229,7 @@ function workEndToEnd(create: () => Database): void {
         expect(await store.transaction((tx) => outbox.cancel(tx, subject, 'cancelled'))).toBe(true);
         const events = JSON.parse((await runCommand(t.broker, 'outbox', 'list', '--json', ...flags)).out);
         expect(events.map(({ id }) => id).sort()).toEqual(
-          ['cancelled', 'edited'].map((id) => `${id}@${dueAt.toISOString()}`),
+          ['cancelled', 'edited'].map((id) => `${subject}/${id}@${dueAt.toISOString()}`),
         );
         expect(await outbox.getSchedule(subject, 'cancelled')).toBeUndefined();
         expect((await outbox.getSchedule(subject, 'edited'))!.nextDueAt.getTime()).toBeGreaterThan(Date.now());
@@ -202,7 +256,7 @@ function workEndToEnd(create: () => Database): void {
         await eventually(() => runs.length === 1, patient);
         const dueAt = runs[0].dueAt.toISOString();
         expect([runs[0].id, runs[0].data, out]).toEqual([
-          `b@${dueAt}`,
+          `${subject}/b@${dueAt}`,
           { tenant: 'b' },
           expect.stringContaining(dueAt),
         ]);
@@ -214,6 +268,41 @@ function workEndToEnd(create: () => Database): void {
         expect((await run('doctor', '--json')).out).not.toContain('outbox');
         expect([outbox.problems(), await outbox.getSchedule(subject, 'b')]).toEqual([[], before]);
         expect(JSON.stringify(await health.check())).not.toContain('degraded');
+      });
+
+      it('the commands show the options of a schedule, say what an empty list lacks, and cancel after a confirmation', async () => {
+        const { store, flags } = create();
+        const reports = await start(store);
+        const { save, outbox, subject } = reports;
+        await save(['a', 'b']);
+        await (await start(store, { service: 'other' })).save(['a'], subject);
+        const from = new Date('2080-01-31T08:00Z');
+        const options = { id: 'c', every: { months: 1 }, from, times: 12, missed: 'all' } as const;
+        await store.transaction((tx) => outbox.add(tx, 'zone', {}, options));
+        const run = (...argv: string[]) => runCommand(t.broker, 'schedules', ...argv, ...flags);
+        const list = async () =>
+          JSON.parse((await run('list', '--json')).out).map(({ service, id }) => `${service} ${id}`);
+        expect((await run('list', '--service', 'reports/*', '--id', 'c')).out).toContain(
+          'every 1 month (UTC), from 2080-01-31T08:00:00Z, 12 times, missed: all',
+        );
+        expect((await run('list', '--subject', 'zone', '--id', 'a')).err).toBe(
+          'no schedule matches --subject zone --id a\n',
+        );
+        expect((await runCommand(t.broker, 'schedules', 'list', '--id', 'a')).err).toContain('only with --database');
+
+        await reports.close();
+        const forgotten = await runCommand(t.broker, 'forget', 'reports', '--yes', ...flags);
+        expect(forgotten.out + forgotten.err).toMatch(/keeps 3 schedules.*schedules cancel/);
+        expect((await run('cancel', '--yes')).err).toContain('--service');
+        expect((await run('cancel', '--service', 'reports')).err).toMatch(/Cancel 3 schedules .*nothing was changed/s);
+        expect((await run('cancel', '--service', 'reports', '--id', 'd', '--yes')).err).toContain(
+          'no outbox has a matching',
+        );
+        await run('cancel', '--service', 'reports', '--id', 'a', '--yes');
+        await run('cancel', '--service', 'reports', '--subject', 'zone', '--yes');
+        expect(await list()).toEqual(['other a', 'reports b']);
+        expect((await run('cancel', '--service', 'reports/*', '--yes')).out).toBe('cancelled 1 schedule\n');
+        expect(await list()).toEqual(['other a']);
       });
 
       it('StanAdmin pages through several stores, and does not reveal a redacted id', async () => {
@@ -239,7 +328,9 @@ function workEndToEnd(create: () => Database): void {
         expect([await list('secret'), await list('a')]).toMatchObject([[], [{ payload: { text: '{"tenant":"a"}' } }]]);
         const [hidden] = await list(pages.flat().at(-1) as string);
         expect([hidden.service, JSON.stringify(hidden)]).toEqual(['other', expect.not.stringContaining('secret')]);
-        expect(await admin.schedules.run({ subject: 'report', id: hidden.id })).toMatchObject({ done: 1 });
+        const name = { service: 'other', subject: 'report', id: hidden.id };
+        expect(await admin.schedules.run(name)).toMatchObject({ done: 1 });
+        expect(await admin.schedules.cancel(name)).toMatchObject({ done: 1 });
       });
 
       it('StanAdmin hides a redacted id in occurrences and delayed events, whose actions accept its alias', async () => {
@@ -265,6 +356,8 @@ function workEndToEnd(create: () => Database): void {
         expect(items.map(({ id }) => id).sort()).toEqual([alias, alias, 'e1', 'e2']);
         expect(JSON.stringify([items, delayed, await find({ where: 'tenant=[redacted]' })])).not.toContain(tenant);
         expect([await find({ id: `remind-${tenant}` }), await find({ key: tenant })]).toEqual([[], []]);
+        const [schedule] = (await admin.schedules.list({ subject })).items;
+        expect([await find({ id: tenant }), await find({ id: schedule.id })]).toMatchObject([[], [{ id: alias }]]);
         expect(await find({ key: 'order-1' })).toMatchObject([{ id: 'e1', headers: { key: 'order-1' } }]);
         expect(await admin.outbox.discard({ subject, id: delayed.items[0].id })).toMatchObject({ done: 1 });
         expect(await outbox.stats()).toMatchObject({ waiting: 3, later: 0 });
@@ -279,7 +372,11 @@ function workEndToEnd(create: () => Database): void {
         await makeDue(Date.now() - 120_000);
         const findings = JSON.parse((await runCommand(t.broker, 'doctor', '--json', ...flags)).out);
         expect(findings.filter(({ rule }) => rule.startsWith('outbox'))).toMatchObject([
-          { rule: 'outbox-schedules-overdue', service: 'old-name' },
+          {
+            rule: 'outbox-schedules-overdue',
+            service: 'old-name',
+            remedy: expect.stringContaining('schedules cancel'),
+          },
         ]);
         await move('schedules of old-name', 'schedules of new-name');
         await eventually(() => renamed.runs.length === 1, patient);

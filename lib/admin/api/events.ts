@@ -9,7 +9,7 @@ import type { DelayedItem, OutboxItem } from './waiting.js';
  */
 export interface EventQuery extends PageQuery {
   readonly subject: string;
-  /** The event's id, or the field `id` of its payload. */
+  /** The event's id, the field `id` of its payload, or the id of the schedule that it is an occurrence of. */
   readonly id?: string | undefined;
   /** The event's `key`, as its publisher set it. */
   readonly key?: string | undefined;

@@ -32,14 +32,14 @@ export function checkOverdueSchedules({
   databaseFlags = ['--database URL'],
 }: Snapshot): Observation[] {
   const advice =
-    'check that an instance is running and can reach the broker; if the service was renamed, move them ' +
-    'as docs/reference/outbox.md#renaming-a-service describes';
+    'check that an instance of the newest release is running; if the service was renamed, move them as ' +
+    'docs/reference/outbox.md#renaming-a-service describes; if it is retired, cancel its schedules';
   return overdueSchedules.map(({ service, count, dueAtMs }) => {
-    const command = ['nestjs-stan schedules list', ...databaseFlags, formatShellOption('service', service)].join(' ');
+    const command = ['nestjs-stan schedules cancel', ...databaseFlags, formatShellOption('service', service)].join(' ');
     return {
       service,
       finding: `the outbox has ${formatCount(count, 'overdue schedule')}; the oldest was due ${formatAge(Date.now() - dueAtMs)} ago`,
-      remedy: `${advice}; to list them: ${command}`,
+      remedy: `${advice}: ${command}`,
       advice,
     };
   });

@@ -1,7 +1,8 @@
+import { findScheduleId } from '../../core/cron/occurrence.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import type { EventQuery } from '../api/events.js';
-import { isKeyAlias } from '../shared/event-mask.js';
+import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
 import { isUnreadable, readPayload } from '../shared/payload.js';
 import { createFieldFinder, createFieldMatcher, getField } from '../shared/payload-fields.js';
@@ -41,8 +42,11 @@ export class EventMatcher {
     return this.hasField !== undefined || this.hasStoredHeader(headerText);
   }
 
-  matches({ data, headerText }: { readonly data: Buffer; readonly headerText: string }): boolean {
-    return this.matchesAll || this.matchesHeaders(headerText, data) || this.matchesPayload(data);
+  matches(event: MatchedEvent): boolean {
+    const { data, headerText } = event;
+    return (
+      this.matchesAll || this.matchesHeaders(headerText, data) || this.isOccurrence(event) || this.matchesPayload(data)
+    );
   }
 
   private hasStoredHeader(headerText: string): boolean {
@@ -59,6 +63,19 @@ export class EventMatcher {
     return this.view.headers(headerText, this.view.mask(data, headerText))[name] === value;
   }
 
+  /** The id of a schedule matches its occurrences. If `redact` hides that id, only its alias does. */
+  private isOccurrence(event: MatchedEvent): boolean {
+    const [name, value = ''] = this.header ?? [];
+    const scheduleId = name === 'id' ? findScheduleId(event) : undefined;
+    if (scheduleId === undefined) return false;
+    if (isKeyAlias(value)) return toKeyAlias(scheduleId) === value;
+    const { data, headerText } = event;
+    if (scheduleId !== value) return false;
+    return (
+      this.view.headers(headerText, this.view.mask(data, headerText))['id'] === decodeHeaders(headerText).get('id')
+    );
+  }
+
   private matchesPayload(stored: Buffer): boolean {
     const data = this.hasField === undefined ? undefined : this.view.data(stored);
     if (this.hasField === undefined || data === undefined) return false;
@@ -66,6 +83,12 @@ export class EventMatcher {
     if (isUnreadable(payload)) this.unreadable += 1;
     return payload.kind === 'json' && this.hasField(payload.value);
   }
+}
+
+interface MatchedEvent {
+  readonly subject: string;
+  readonly data: Buffer;
+  readonly headerText: string;
 }
 
 /** People write `name = Ann` and `name="Ann"` too. An id is taken literally. */

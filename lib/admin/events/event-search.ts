@@ -210,7 +210,7 @@ export class EventSearch {
       const { ref, headerText } = entry;
       if (matches.has(ref) || !matcher.mayMatch(headerText)) continue;
       const data = await store.read(({ outbox }) => outbox.readPayload(entry));
-      if (data !== undefined && matcher.matches({ data, headerText }))
+      if (data !== undefined && matcher.matches({ ...entry, data }))
         matches.set(ref, toOutboxItem(entry, view, view.mask(data, headerText)));
     }
     return [...matches.values()];

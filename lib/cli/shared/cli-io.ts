@@ -119,3 +119,11 @@ export async function readVersion(): Promise<string> {
   }
   return 'unknown';
 }
+
+/** @throws CommandError unless the user agrees */
+export async function askToConfirm(io: CliIo, question: string): Promise<void> {
+  const reply = await io.ask(`${question} [y/N] `);
+  if (reply === undefined)
+    throw new CommandError('cannot ask for confirmation without a terminal: add --yes; nothing was changed');
+  if (!/^y(es)?$/i.test(reply.trim())) throw new CommandError('nothing was changed');
+}

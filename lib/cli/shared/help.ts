@@ -40,6 +40,7 @@ const examples = [
   'retries dead-letter 17 --service mail --subject order.placed',
   'schedules list --service reports',
   'schedules run report.build',
+  'schedules cancel --service reports --id acme --database postgres://localhost/reports',
   'forget mail --channel order.placed',
   'forget mail --durable mail-old',
   'dead-letters list --service mail',

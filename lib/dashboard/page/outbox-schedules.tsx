@@ -1,30 +1,54 @@
 import type { VNode } from 'preact';
 import type { ScheduleItem } from '../../admin/api/schedules.js';
+import { formatSchedule } from '../../core/util/format.js';
 import { Table, Tag } from './components.js';
-import { formatAge, formatTime, getAgeMs } from './format.js';
+import { formatAge, formatCount, formatTime, getAgeMs } from './format.js';
+import { href } from './location.js';
+import type { Filters } from './location.js';
 import { Payload } from './payload.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 
 /** The schedules that services have saved in their outboxes. */
-export function OutboxSchedules({ items }: { items: readonly ScheduleItem[] }): VNode | null {
-  const { info } = useSession();
+export function OutboxSchedules({
+  items,
+  filters,
+}: {
+  items: readonly ScheduleItem[];
+  filters: Filters;
+}): VNode | null {
+  const { info, confirm } = useSession();
   if (items.length === 0) return null;
-  const columns = ['Service', 'Subject', 'Schedule id', 'Next run', ...(info.readOnly ? [] : ['_Actions'])];
+  const { service, subject, id } = filters;
+  const columns = ['Service', 'Subject', 'Schedule id', 'Next run', '_Actions'];
   return (
-    <Table label="Table of outbox schedules" columns={columns}>
-      {items.map((item) => (
-        <Row item={item} key={`${item.service} ${item.subject} ${item.id ?? ''}`} />
-      ))}
-    </Table>
+    <section aria-labelledby="outbox-schedules">
+      <div class="head row">
+        <h2 id="outbox-schedules">Outbox schedules</h2>
+        <span class="grow dim small">saved by a service, such as one for each customer</span>
+        {!info.readOnly && service !== undefined && items.length > 1 && (
+          <button
+            class="quiet"
+            onClick={() => confirm(createCancelAction('all matching schedules', service, subject, id))}
+          >
+            Cancel all matching…
+          </button>
+        )}
+      </div>
+      <Table label="Table of outbox schedules" columns={columns}>
+        {items.map((item) => (
+          <Row item={item} key={`${item.service} ${item.subject} ${item.id ?? ''}`} />
+        ))}
+      </Table>
+    </section>
   );
 }
 
 function Row({ item }: { item: ScheduleItem }): VNode {
   const { info, confirm } = useSession();
-  const { service, subject, id = '', expression, timeZone, state, nextDueAt = '', payload } = item;
+  const { service, subject, id = '', state, nextDueAt = '', payload } = item;
   const leftMs = -getAgeMs(nextDueAt);
-  const action: Action = {
+  const run: Action = {
     title: `Run ${id} now?`,
     content: (
       <p>
@@ -34,16 +58,15 @@ function Row({ item }: { item: ScheduleItem }): VNode {
     confirmLabel: 'Run',
     route: 'schedules/run',
     body: () => ({ service, subject, id }),
-    describeResult: () => `A run of ${id} was added to the outbox.`,
+    describeResult: () => `A run of ${id} was added to the outbox. Its result is under Occurrences.`,
   };
+  const cancel = createCancelAction(id, service, subject, id);
   return (
     <tr>
       <th scope="row">{service}</th>
-      <td>
+      <td class="wrap">
         <span class="mono subject">{subject}</span>
-        <div class="dim small">
-          {expression} ({timeZone})
-        </div>
+        <div class="dim small">{formatSchedule(item, formatTime)}</div>
       </td>
       <td class="wrap line" data-label="Schedule id">
         <details>
@@ -55,13 +78,41 @@ function Row({ item }: { item: ScheduleItem }): VNode {
         {formatTime(nextDueAt)} <span class="dim small">{leftMs < 1_000 ? 'due' : `in ${formatAge(leftMs)}`}</span>{' '}
         {state === 'stopped' && <Tag tone="warning">No relay</Tag>}
       </td>
-      {!info.readOnly && (
-        <td class="num">
-          <button class="quiet" aria-label={`Run now: ${subject} ${id}`} onClick={() => confirm(action)}>
-            Run now…
-          </button>
-        </td>
-      )}
+      <td class="num">
+        <a class="button quiet" aria-label={`Occurrences: ${subject} ${id}`} href={href('find', { subject, id })}>
+          Occurrences
+        </a>
+        {!info.readOnly && (
+          <>
+            <button class="quiet" aria-label={`Run now: ${subject} ${id}`} onClick={() => confirm(run)}>
+              Run now…
+            </button>
+            <button class="quiet" aria-label={`Cancel: ${subject} ${id}`} onClick={() => confirm(cancel)}>
+              Cancel…
+            </button>
+          </>
+        )}
+      </td>
     </tr>
   );
+}
+
+function createCancelAction(name: string, service: string, subject?: string, id?: string): Action {
+  return {
+    title: `Cancel ${name}?`,
+    content: (
+      <p>
+        This deletes every schedule of {service}
+        {subject !== undefined && ` on ${subject}`}
+        {id === undefined ? ', also on other pages of this list' : ` with the id ${id}`}. Missed due times are not
+        published either. Only the service can save a schedule again.
+      </p>
+    ),
+    confirmLabel: 'Delete',
+    dismissLabel: 'Keep',
+    isDestructive: true,
+    route: 'schedules/cancel',
+    body: () => ({ service, subject, id }),
+    describeResult: (done) => `Cancelled ${formatCount(done, 'schedule')}.`,
+  };
 }

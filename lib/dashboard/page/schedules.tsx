@@ -17,7 +17,7 @@ export function SchedulesScreen({ filters }: { filters: Filters }): VNode {
   const { info } = useSession();
   const page = useResource<SchedulePage>('schedules', { service, subject, id, cursor });
   const jobs = page.data?.items.filter((item) => item.id === undefined) ?? [];
-  const isFiltered = (service ?? subject ?? id ?? cursor) !== undefined;
+  const isFiltered = (service ?? subject ?? id) !== undefined;
   const columns = ['Service', 'Job', 'Last run', 'Result', 'Next run', ...(info.readOnly ? [] : ['_Actions'])];
   return (
     <>
@@ -35,19 +35,27 @@ export function SchedulesScreen({ filters }: { filters: Filters }): VNode {
           <div class="card">
             <Unavailable sources={unavailable} />
             {jobs.length > 0 && (
-              <Table label="Table of schedules" columns={columns}>
-                {jobs.map((item) => (
-                  <Row item={item} key={`${item.service} ${item.subject}`} />
-                ))}
-              </Table>
+              <section aria-labelledby="cron-jobs">
+                <div class="head row">
+                  <h2 id="cron-jobs">Cron jobs</h2>
+                  <span class="dim small">declared with @StanCron</span>
+                </div>
+                <Table label="Table of schedules" columns={columns}>
+                  {jobs.map((item) => (
+                    <Row item={item} key={`${item.service} ${item.subject}`} />
+                  ))}
+                </Table>
+              </section>
             )}
-            <OutboxSchedules items={items.filter((item) => item.id !== undefined)} />
-            {items.length + unavailable.length === 0 &&
-              isFiltered &&
-              (cursor === undefined ? <Empty title="No matching schedules" /> : <PastTheEnd />)}
-            {items.length + unavailable.length === 0 && !isFiltered && (
-              <Empty title="No schedules">
-                A job appears here once a service has started with <code>@StanCron</code>.
+            <OutboxSchedules items={items.filter((item) => item.id !== undefined)} filters={filters} />
+            {items.length + unavailable.length === 0 && cursor !== undefined && <PastTheEnd />}
+            {items.length + unavailable.length === 0 && cursor === undefined && (
+              <Empty title={isFiltered ? 'No matching schedules' : 'No schedules'}>
+                {!isFiltered && (
+                  <>
+                    A job appears here once a service has started with <code>@StanCron</code>.
+                  </>
+                )}
                 {info.stores === 0 && ' The schedules in an outbox need a connected database.'}
               </Empty>
             )}

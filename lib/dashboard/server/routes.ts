@@ -89,6 +89,8 @@ export const actions = {
     admin.running.cancel({ ...readParameters(input, { service: text, subject, sequence }, {}), by }),
   'schedules/run': (admin, input) =>
     admin.schedules.run(readParameters(input, { service: text, subject }, { id: text })),
+  'schedules/cancel': (admin, input) =>
+    admin.schedules.cancel(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/retry': (admin, input) => admin.outbox.retry(readParameters(input, { service: text }, { subject, id: text })),
   'outbox/discard': (admin, input) =>
     admin.outbox.discard(readParameters(input, { service: text, subject, id: text }, {})),

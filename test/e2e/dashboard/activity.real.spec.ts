@@ -147,7 +147,7 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await start('reports', Jobs);
     const page = await open((await startDashboardCommand(broker, ['--allow-writes'])).url);
     await page.getByRole('navigation').getByRole('link', { name: 'Schedules' }).click();
-    const table = page.getByRole('table');
+    const table = page.getByRole('region', { name: 'Cron jobs' }).getByRole('table');
     await shows(table, /rates\.fetch 0 6 1 1 \* \(UTC\) None stored .* in \d+.*report\.send .*None stored/);
     for (const subject of ['rates.fetch', 'report.send']) await press(page, `Run now: ${subject}`, 'Run');
     await shows(table, /rates\.fetch .*manual Failed .*<img src=x.*report\.send .*manual Succeeded/);
@@ -180,7 +180,7 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await page.getByRole('link', { name: /Next/ }).click();
     await shows(table, /\[redacted \w{8}\]/);
     expect(await page.content()).not.toContain('hunter22');
-    await table.getByRole('button', { name: /redacted/ }).click();
+    await table.getByRole('button', { name: /Run now.*redacted/ }).click();
     await page.getByRole('dialog').getByRole('button', { name: 'Run', exact: true }).click();
     await eventually(() => expect(handled).toEqual([{ token: 'hunter22' }]), patient);
 
@@ -198,6 +198,47 @@ describe.skipIf(missingChromium || row.missing)(withSkipReason(title), () => {
     await table.getByText('tenant-7').click();
     await shows(table, /tenant-7 Payload This dashboard does not show payloads/);
     expect(await table.getByRole('button').allInnerTexts()).toEqual([]);
+  });
+
+  it('shows the options of an outbox schedule, links a failed run to its occurrences, and cancels schedules', async () => {
+    const schema = postgres.schema();
+    const store = new PostgresEventStore(fromPg(postgres.pool), { schema });
+    const decline = () => Promise.reject(new NonRetriableException('declined'));
+    const { app, server } = await startServiceApp(broker, {
+      options: { service: 'plans', store, outbox: true },
+      controllers: [listenerFor('renewal.due', {}, decline)],
+    });
+    let deadLetters = 0;
+    server.on('deadLettered', () => (deadLetters += 1));
+    const monthly = { every: { months: 1 }, from: new Date('2080-01-31T12:00Z'), times: 12, missed: 'all' } as const;
+    const events = ['acme', 'eu/acme', 'bolt'].map((id) => ({
+      subject: 'renewal.due',
+      data: {},
+      options: { id, ...monthly },
+    }));
+    await store.transaction((tx) => app.get(StanOutbox).addMany(tx, events));
+    const dashboard = await startDashboardCommand(broker, [
+      '--database',
+      postgres.url,
+      '--schema',
+      schema,
+      '--allow-writes',
+    ]);
+    const page = await open(`${dashboard.url}#/schedules?service=plans`);
+    const [main, section] = [page.getByRole('main'), page.getByRole('region', { name: 'Outbox schedules' })];
+    await shows(section, /every 1 month \(UTC\), from .* 2080 .*, 12 times, missed: all acme/);
+
+    for (const id of ['eu/acme', 'acme']) await press(page, `Run now: renewal.due ${id}`, 'Run');
+    await eventually(() => deadLetters === 2, patient);
+    await page.getByRole('link', { name: 'Occurrences: renewal.due acme' }).click();
+    await shows(main, /\b1 match\..*declined/);
+
+    await page.goBack();
+    await press(page, 'Cancel: renewal.due bolt', 'Delete');
+    await eventually(async () => expect(await section.innerText()).not.toContain('bolt'), patient);
+    await shows(section, /eu\/acme/);
+    await press(page, 'Cancel all matching…', 'Delete');
+    await shows(main, /No matching schedules/);
   });
 
   it('links an event and its dead letter to their trace', async () => {

@@ -86,7 +86,13 @@ it('on JetStream, every route of the dashboard works with the permissions for co
   await request('forget', { subject: 'order.placed' });
 
   // These actions change only the service's database.
-  const others = ['api/outbox/retry', 'api/outbox/discard', 'api/parked/retry', 'api/parked/skip'];
+  const others = [
+    'api/schedules/cancel',
+    'api/outbox/retry',
+    'api/outbox/discard',
+    'api/parked/retry',
+    'api/parked/skip',
+  ];
   expect([...routes.keys()].filter((route) => route.startsWith('api/') && !called.has(route))).toEqual(others);
   expect(system.listViolations()).toEqual([]);
 });

@@ -300,6 +300,9 @@ const routeRows: Row[] = [
     return { service: 'retired', subject };
   }),
   post('api/schedules/run', (_shop, subject) => ({ subject }), yearlyJob),
+  post('api/schedules/cancel', (shop, subject, id) =>
+    shop.addToOutbox(subject, id, { cron: '0 0 29 2 *' }).then(() => ({ subject, id: String(id) })),
+  ),
   post('api/outbox/retry', (_shop, subject) => ({ subject }), { prepare: addDelayed }),
   post('api/outbox/discard', (shop, subject, id) =>
     addDelayed(shop, subject, id).then(() => ({ subject, id: String(id) })),

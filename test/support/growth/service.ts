@@ -128,7 +128,7 @@ export class GrowthService {
     return sequence;
   }
 
-  async addToOutbox(subject: string, id: number, options: { delayMs?: number } = {}): Promise<void> {
+  async addToOutbox(subject: string, id: number, options: { delayMs?: number; cron?: string } = {}): Promise<void> {
     await this.store.transaction((tx) =>
       this.app.get(StanOutbox).add(tx, subject, { id, filler }, { id: String(id), ...options }),
     );

@@ -15,6 +15,7 @@ it.each([
   ['outbox.discardAll', (more) => admin.outbox.discardAll({ subject, ...more })],
   ['parked.retry', (more) => admin.parked.retry({ ...entity, ...more })],
   ['parked.skip', (more) => admin.parked.skip({ ...entity, upTo: 1, ...more })],
+  ['schedules.cancel', (more) => admin.schedules.cancel({ service, ...more })],
   ['pause', (more) => admin.pause({ service, subject, ...more })],
   ['resume', (more) => admin.resume({ service, subject, ...more })],
   ['forget', (more) => admin.forget({ service, ...more })],
@@ -23,6 +24,10 @@ it.each([
     code: 'STAN_INVALID_OPTION',
     message: expect.stringMatching(new RegExp(`(?=.*${method})(?=.*"q")`)),
   });
+});
+
+it.each(['subject', 'id'])('schedules.cancel() does not take an undefined %s for all', async (option) => {
+  await expect(admin.schedules.cancel({ service, [option]: undefined })).rejects.toMatchObject({ option });
 });
 
 it('accepts a listed item as the request for that item, but not its state as a filter', async () => {
