@@ -20,7 +20,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --minutes N   start no case after this time (default ${defaultMinutes}); more also extends the timeout of each case
   --control DIR also run this built checkout, such as the last release, in the same rounds
   --at-once     run the control at the same time as this checkout, and compare only their CPU time
-  --profile     print where this package's process spends its CPU time
+  --profile     print where this package's process spends its CPU time, or for counts/ where it allocates
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json; repeat it to pool runs
   --write       publish the cases that docs/reference/benchmarks.md and the README show; those not run keep theirs`;

@@ -1,48 +1,101 @@
-// What the first process of the whole service sends and creates per event. Unlike times, these hold on a busy machine.
+// What a process sends and allocates per event. Unlike times, these hold on a busy machine.
+import { createEvent, payloads } from '../clients/payloads.mjs';
+import { countInTwoPasses } from '../harness/counter.mjs';
 import { own } from '../harness/run-case.mjs';
 import { runService } from '../harness/run-service.mjs';
 
-const perEvent = { implementation: 'inbox', size: 2_000, warmSize: 500 };
+const brokers = { stan: 'NATS Streaming', jetstream: 'JetStream' };
+
+const bare = { description: '128 B to a bare handler', handler: 'bare', event: createEvent('128 B'), size: 40_000 };
+const large = { description: '16 KB to a bare handler', handler: 'bare', event: createEvent('16 KB'), size: 6_000 };
+const checked = (handler, description) => ({ description, handler, event: payloads.small.event, size: 10_000 });
+const piped = checked('pipe', '128 B with a `ValidationPipe`');
+
+const perEvent = { implementation: 'inbox', size: 2_000 };
+const fast = { ...perEvent, library: 'pipelined pg' };
 const typeOrm = { ...perEvent, library: 'TypeORM' };
-const mongoDb = { ...perEvent, library: 'MongoDB' };
+const mongoDb = { ...perEvent, library: 'MongoDB', warmSize: 500 };
 const handWritten = 'hand-written service';
-const batched = { implementation: 'batch', size: 8_000, warmSize: 2_000 };
+const batched = { implementation: 'batch', size: 8_000, warmSize: 24_000 };
 
 export default [
-  count('jetstream', 'pg', '`pg`', perEvent, {
+  countDelivery('jetstream', 'deliver', bare, {
+    allocatedBytes: 7_800,
+    promises: 16.5,
+    brokerWrites: 0.025,
+    pullRequests: 0.005,
+  }),
+  countDelivery('jetstream', 'deliver-pipe', piped, { allocatedBytes: 44_000, promises: 47.5, brokerWrites: 0.025 }),
+  countDelivery('stan', 'deliver', bare, { allocatedBytes: 7_100, promises: 16.5, brokerWrites: 0.006 }),
+  countDelivery('stan', 'deliver-16kb', large, { allocatedBytes: 46_000, promises: 16.5, brokerWrites: 0.04 }),
+  countDelivery('stan', 'deliver-pipe', piped, { allocatedBytes: 44_000, promises: 47.5, brokerWrites: 0.006 }),
+  countDelivery('stan', 'deliver-zod', checked('zod', '128 B with zod'), {
+    allocatedBytes: 14_000,
+    promises: 31.5,
+    brokerWrites: 0.006,
+  }),
+  countDelivery('stan', 'deliver-class', checked('class', '128 B with a class'), {
+    allocatedBytes: 39_000,
+    promises: 31.5,
+    brokerWrites: 0.006,
+  }),
+  countService('jetstream', 'pg', '`pg`', perEvent, {
+    allocatedBytes: 120_000,
+    promises: 152,
+    timers: 3.4,
+    statements: 5.4,
+    walBytes: 1_750,
     roundTrips: 5.4,
     databaseWrites: 5.4,
     brokerWrites: 0.8,
     pullRequests: 0.12,
-    timers: 3.4,
-    promises: 125,
   }),
-  count('jetstream', 'typeorm', 'TypeORM', typeOrm, {
+  countService('jetstream', 'pg-fast', '`pg` in the fast set-up', fast, {
+    allocatedBytes: 125_000,
+    promises: 165,
+    timers: 3.1,
+    statements: 7.4,
+    walBytes: 1_400,
+    roundTrips: 3.4,
+    databaseWrites: 3.4,
+    brokerWrites: 0.8,
+    pullRequests: 0.12,
+  }),
+  countService('jetstream', 'typeorm', 'TypeORM', typeOrm, {
+    allocatedBytes: 165_000,
+    promises: 225,
+    timers: 4.8,
+    statements: 5.5,
+    walBytes: 1_950,
     roundTrips: 5.5,
     databaseWrites: 5.5,
     brokerWrites: 0.9,
     pullRequests: 0.12,
-    timers: 4.8,
-    promises: 235,
   }),
-  count('jetstream', 'batch', '`StanBatch`', batched, {
+  countService('jetstream', 'batch', '`StanBatch`', batched, {
+    allocatedBytes: 36_000,
+    promises: 31,
+    timers: 0.15,
+    statements: 0.12,
+    walBytes: 2_200,
     roundTrips: 0.12,
     databaseWrites: 0.12,
     brokerWrites: 0.05,
     pullRequests: 0.03,
-    timers: 0.15,
-    promises: 16,
   }),
-  count('stan', 'pg', '`pg`', perEvent, {
+  countService('stan', 'pg', '`pg`', perEvent, {
+    allocatedBytes: 117_000,
+    promises: 148,
+    timers: 3.1,
+    statements: 5.4,
+    walBytes: 1_750,
     roundTrips: 5.4,
     databaseWrites: 5.4,
     brokerWrites: 1.1,
-    timers: 3.1,
-    promises: 125,
   }),
   {
     name: 'counts/jetstream/mongodb',
-    title: 'MongoDB on JetStream',
+    title: 'whole service, MongoDB on JetStream',
     // The driver sends one command at a time on a connection.
     rows: [{ metric: 'roundTrips', baseline: handWritten }],
     rounds: 1,
@@ -57,14 +110,34 @@ export default [
   },
 ];
 
-function count(kind, name, description, contestant, floors) {
+function countDelivery(kind, name, { description, handler, event, size }, floors) {
   return {
     name: `counts/${kind}/${name}`,
-    title: `${description} on ${kind === 'stan' ? 'NATS Streaming' : 'JetStream'}`,
-    rows: Object.entries(floors).map(([metric, atMost]) => ({ metric, atMost })),
+    title: `deliver ${description} on ${brokers[kind]}`,
+    rows: toRows(floors),
     rounds: 3,
-    warmUp: false,
     timeoutSeconds: 300,
+    async setup(env) {
+      const [broker, count] = [await env.broker(kind), env.count(size)];
+      const args = { client: own, broker: broker.address, subject: await broker.fill(count, event), handler, count };
+      return () => countInTwoPasses((pass) => env.call(pass, 'transport', 'deliver', { ...args, pass }));
+    },
+  };
+}
+
+/** Counts the first process of the whole service. The second is a bare handler. */
+function countService(kind, name, description, contestant, floors) {
+  return {
+    name: `counts/${kind}/${name}`,
+    title: `whole service, ${description} on ${brokers[kind]}`,
+    rows: toRows(floors),
+    rounds: 1,
+    warmUp: false,
+    timeoutSeconds: 600,
     setup: runService(kind, { [own]: contestant }, { isCounted: true }),
   };
+}
+
+function toRows(floors) {
+  return Object.entries(floors).map(([metric, atMost]) => ({ metric, atMost }));
 }

@@ -1,9 +1,10 @@
 import { ticket } from '../clients/tickets.mjs';
 import { own } from '../harness/run-case.mjs';
 
+// Their floors are in counts.mjs.
 const enhanced = [
-  { metric: 'perSecond', baseline: 'other transport', atLeast: 1.2 },
-  { metric: 'cpuMicros', baseline: 'Nest without a broker', atMost: 1.7 },
+  { metric: 'perSecond', baseline: 'other transport' },
+  { metric: 'cpuMicros', baseline: 'Nest without a broker' },
 ];
 
 export default [

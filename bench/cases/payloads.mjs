@@ -20,9 +20,6 @@ const handlers = [
   ['interceptor', 'behind an interceptor and a filter', { small: 15_000, large: 3_000 }],
 ];
 
-/** The most CPU time that a handler may take, relative to its baseline. */
-const floors = { small: { zod: 1.3, class: 1.15 }, large: {} };
-
 export default Object.entries(sizes).flatMap(([size, label]) => [
   ...publishers.map(([contract, title, counts, onlyByName]) => ({
     name: `payloads/${size}/publish-${contract}`,
@@ -38,13 +35,7 @@ export default Object.entries(sizes).flatMap(([size, label]) => [
   ...handlers.map(([handler, title, counts, onlyByName]) => ({
     name: `payloads/${size}/deliver-${handler}`,
     title: `deliver ${label} ${title}`,
-    rows: [
-      {
-        metric: 'cpuMicros',
-        baseline: handler === 'interceptor' ? 'Nest without a broker' : 'raw client',
-        atMost: floors[size][handler],
-      },
-    ],
+    rows: [{ metric: 'cpuMicros', baseline: handler === 'interceptor' ? 'Nest without a broker' : 'raw client' }],
     onlyByName,
     async setup(env) {
       const [broker, count, { event }] = [await env.broker('stan'), env.count(counts[size]), payloads[size]];

@@ -5,15 +5,15 @@ const handWritten = 'hand-written service';
 const small = 'a tenth of the backlog';
 
 export default [
-  compare('jetstream', 'loopback/pg-default', '`pg` with default options', { library: 'pg', atLeast: 0.58 }),
-  compare('jetstream', 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 0.74 }),
+  compare('jetstream', 'loopback/pg-default', '`pg` with default options', 'pg'),
+  compare('jetstream', 'loopback/pg-fast', '`pg` in the fast set-up', 'pipelined pg'),
   {
-    ...compare('jetstream', 'remote/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 0.85 }),
+    ...compare('jetstream', 'remote/pg-fast', '`pg` in the fast set-up', 'pipelined pg'),
     onlyByName: true,
   },
-  compare('jetstream', 'remote/typeorm', 'TypeORM', { library: 'TypeORM', atLeast: 0.58 }),
+  compare('jetstream', 'remote/typeorm', 'TypeORM', 'TypeORM'),
   // The others differ in their use of the database, so one broker is enough for them.
-  compare('stan', 'loopback/pg-fast', '`pg` in the fast set-up', { library: 'pipelined pg', atLeast: 0.75 }),
+  compare('stan', 'loopback/pg-fast', '`pg` in the fast set-up', 'pipelined pg'),
   {
     name: 'jetstream/mongodb/service',
     title: 'whole service on MongoDB',
@@ -58,8 +58,11 @@ export default [
   ]),
 ];
 
-/** A handler with `inbox` and the outbox, against the same by hand. Both have the same library and set-up. */
-function compare(kind, name, description, { library, atLeast }) {
+/**
+ * A handler with `inbox` and the outbox, against the same by hand. Both have the same library and set-up. The floors on its
+ * costs are in counts.mjs.
+ */
+function compare(kind, name, description, library) {
   const isRemote = name.startsWith('remote/');
   const contestants = {
     [own]: { implementation: 'inbox', library, size: 3_000 },
@@ -69,7 +72,7 @@ function compare(kind, name, description, { library, atLeast }) {
     name: `${kind}/service/${name}`,
     title: `whole service, ${description}, ${isRemote ? 'database 1 ms away' : 'on loopback'}`,
     rows: [
-      { metric: 'perSecond', baseline: handWritten, atLeast },
+      { metric: 'perSecond', baseline: handWritten },
       ...['nodeCpuMicros', 'databaseCpuMicros', 'totalCpuMicros', ...(isRemote ? ['roundTrips'] : [])].map((metric) => {
         return { metric, baseline: handWritten };
       }),

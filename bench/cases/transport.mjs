@@ -1,4 +1,5 @@
 // The transport alone: publishing, and handlers that do nothing.
+import { createEvent } from '../clients/payloads.mjs';
 import { ticket } from '../clients/tickets.mjs';
 
 const baseline = 'raw client';
@@ -15,8 +16,9 @@ export default [
   },
   publishAwaited('emitAsync', 'publishAsync'),
   publishAwaited('emit', 'emit'),
-  deliver('stan', '128 B', 150_000, [throughput(1), cpu(1.15)]),
-  deliver('stan', '16 KB', 12_000, [throughput(), cpu(1.05)], 7),
+  // The floors of delivery are in counts.mjs.
+  deliver('stan', '128 B', 150_000, [{ ...throughput(), aim: { atLeast: 1.3 } }, cpu()]),
+  deliver('stan', '16 KB', 12_000, [throughput(), cpu()], 7),
   publish('jetstream', '128 B', 100_000, [
     { metric: 'perSecond', baseline: 'bare protocol' },
     { metric: 'cpuMicros', baseline: 'bare protocol' },
@@ -27,7 +29,7 @@ export default [
     name: 'jetstream/publish/128b-libraries',
     title: 'publish 128 B, in rounds of 10,000',
   },
-  deliver('jetstream', '128 B', 80_000, [throughput(), cpu()]),
+  deliver('jetstream', '128 B', 80_000, [{ ...throughput(), aim: { atLeast: 0.9 } }, cpu()]),
   {
     name: 'stan/latency',
     title: 'latency at 1,000 events/s',
@@ -119,12 +121,6 @@ function deliver(kind, size, fullCount, rows, seconds) {
       return (client) => env.call(client, 'transport', 'deliver', { client, broker: broker.address, ...args });
     },
   };
-}
-
-/** An event whose JSON has this size, such as `16 KB`. */
-function createEvent(size) {
-  const bytes = Number.parseInt(size) * (size.endsWith('KB') ? 1_024 : 1);
-  return { text: 'x'.repeat(bytes - '{"text":""}'.length) };
 }
 
 function toSlug(size) {

@@ -13,6 +13,12 @@ export const payloads = {
 for (const payload of Object.values(payloads))
   payload.default = payload.zod.extend({ currency: z.string().default('EUR') });
 
+/** An event whose JSON has this size, such as `16 KB`. */
+export function createEvent(size) {
+  const bytes = Number.parseInt(size) * (size.endsWith('KB') ? 1_024 : 1);
+  return { text: 'x'.repeat(bytes - '{"text":""}'.length) };
+}
+
 /** What the user of a raw client writes in place of a class contract. */
 export async function toValidInstance(type, data) {
   const instance = plainToInstance(type, data);

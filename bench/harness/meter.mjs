@@ -9,13 +9,13 @@ export async function measure(count, work) {
 }
 
 /** Measures from the first call of `onEvent` to call number `count`, which leaves out the start of the app. */
-export function measureArrivals(count) {
+export function measureArrivals(count, start = startMeter) {
   let arrived = 0;
   let stop;
   let finish;
   const done = new Promise((resolve) => (finish = resolve));
   const onEvent = () => {
-    stop ??= startMeter();
+    stop ??= start();
     arrived += 1;
     if (arrived === count) finish(stop(count));
   };
@@ -62,9 +62,26 @@ function startProfiler() {
     session.disconnect();
     const busy = nodes.filter(({ hitCount, callFrame }) => hitCount > 0 && callFrame.functionName !== '(idle)');
     const hits = busy.reduce((sum, { hitCount }) => sum + hitCount, 0);
-    return busy.map(({ hitCount, callFrame: { functionName, url, lineNumber } }) => {
-      return { name: functionName, file: url, line: lineNumber + 1, micros: (hitCount / hits) * cpuMicros };
-    });
+    const entries = busy.map(({ hitCount, callFrame }) => ({ ...callFrame, cost: (hitCount / hits) * cpuMicros }));
+    return { metric: 'cpuMicros', entries };
+  };
+}
+
+/** Samples all allocations, including the objects that are collected. Returns the function that stops it. */
+export function startHeapProfiler() {
+  const session = new Session();
+  session.connect();
+  const collected = { includeObjectsCollectedByMajorGC: true, includeObjectsCollectedByMinorGC: true };
+  session.post('HeapProfiler.startSampling', { samplingInterval: 4_096, ...collected });
+  return (count) => {
+    const flatten = ({ callFrame, selfSize, children }) => [
+      { ...callFrame, cost: selfSize / count },
+      ...children.flatMap(flatten),
+    ];
+    let entries;
+    session.post('HeapProfiler.stopSampling', (_, { profile }) => (entries = flatten(profile.head)));
+    session.disconnect();
+    return { metric: 'allocatedBytes', entries };
   };
 }
 

@@ -10,6 +10,9 @@ const units = {
   databaseCpuMicros: 'Postgres CPU µs/event',
   nodeCpuMicros: 'Node CPU µs/event',
   totalCpuMicros: 'total CPU µs/event',
+  allocatedBytes: 'allocated bytes/event',
+  statements: 'statements/event',
+  walBytes: 'WAL bytes/event',
   roundTrips: 'round trips/event',
   databaseWrites: 'socket writes to Postgres/event',
   brokerWrites: 'socket writes to the broker/event',
@@ -32,7 +35,7 @@ const headings = {
   'jetstream/service': 'Whole service on JetStream',
   'stan/service': 'Whole service on NATS Streaming',
   orms: 'Whole service on each ORM',
-  counts: 'Counts per event of the whole service',
+  counts: 'Counts per event',
   stan: 'NATS Streaming',
   jetstream: 'JetStream',
   payloads: 'Contracts, enhancers and `version`',
@@ -144,23 +147,27 @@ function formatBounds({ atLeast, atMost }) {
 
 export function formatNumber(value) {
   if (value === undefined) return '–';
-  const digits = Number.isInteger(value) || value >= 100 ? 0 : value >= 10 ? 1 : value >= 0.1 ? 2 : 3;
+  const digits =
+    Number.isInteger(value) || value >= 100 ? 0 : value >= 10 ? 1 : value >= 0.1 ? 2 : value >= 0.01 ? 3 : 4;
   return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits });
 }
 
-/** Self time in CPU µs per event, by package and by function. */
-export function formatProfile(profile) {
+/** What each package and function costs per event by itself. */
+export function formatProfile({ metric, entries }) {
   const top = (getKey, count) => {
     const sums = new Map();
-    for (const entry of profile) sums.set(getKey(entry), (sums.get(getKey(entry)) ?? 0) + entry.micros);
+    for (const entry of entries) sums.set(getKey(entry), (sums.get(getKey(entry)) ?? 0) + entry.cost);
     const sorted = [...sums].sort(([, a], [, b]) => b - a).slice(0, count);
-    return sorted.map(([key, micros]) => `  ${micros.toFixed(2).padStart(7)}  ${key}`);
+    return sorted.map(([key, cost]) => `  ${cost.toFixed(2).padStart(7)}  ${key}`);
   };
-  const byFunction = top(({ name, file, line }) => `${name} ${file.split('/').slice(-2).join('/')}:${line}`, 25);
-  return ['  CPU µs per event, by package:', ...top(findPackage, 14), '  by function:', ...byFunction].join('\n');
+  const byFunction = top(
+    ({ functionName, url, lineNumber }) => `${functionName} ${url.split('/').slice(-2).join('/')}:${lineNumber + 1}`,
+    40,
+  );
+  return [`  ${units[metric]}, by package:`, ...top(findPackage, 14), '  by function:', ...byFunction].join('\n');
 }
 
-function findPackage({ name, file }) {
+function findPackage({ functionName: name, url: file }) {
   // `(program)` and `(garbage collector)`.
   if (name.startsWith('(')) return name;
   const dependency = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];

@@ -1,4 +1,5 @@
 import { createOrder } from '../clients/orders.mjs';
+import { countInTwoPasses } from './counter.mjs';
 import { uniqueName } from './meter.mjs';
 
 /**
@@ -8,7 +9,11 @@ import { uniqueName } from './meter.mjs';
  * @param options `gapMs` sends the measured events one at a time instead of as a backlog; `store` is that of the broker;
  *   `isCounted` adds the metrics of counter.mjs
  */
-export function runService(kind, contestants, { isRemote = false, store, databaseKind = 'postgres', ...options } = {}) {
+export function runService(
+  kind,
+  contestants,
+  { isRemote = false, isCounted = false, store, databaseKind = 'postgres', ...options } = {},
+) {
   return async (env) => {
     const [broker, server] = await Promise.all([env.broker(kind, { store }), env[databaseKind]()]);
     const proxy = isRemote ? await env.delayProxy(server.url) : undefined;
@@ -20,9 +25,10 @@ export function runService(kind, contestants, { isRemote = false, store, databas
         backlogs.set(count, await broker.fill(count, createOrder));
       return { input: backlogs.get(count), output: await broker.createSubject(), brokerPid: broker.pid };
     };
-    return async (contestant) => {
+    const run = async (contestant, pass) => {
       const { size, warmSize = 10_000, library = 'pg', controlLibrary = library, ...own } = contestants[contestant];
-      const warmCount = env.count(warmSize);
+      // Unlike the allocated bytes, the number of promises does not depend on the JIT compiler.
+      const warmCount = env.count(pass === 'hooked' ? Math.min(warmSize, size / 4) : warmSize);
       const count = warmCount + env.count(size);
       const backlogCount = options.gapMs === undefined ? count : warmCount;
       const args = {
@@ -30,6 +36,7 @@ export function runService(kind, contestants, { isRemote = false, store, databas
         ...own,
         library: env.isControl ? controlLibrary : library,
         database,
+        pass,
         count,
         warmCount,
         backlogCount,
@@ -37,7 +44,7 @@ export function runService(kind, contestants, { isRemote = false, store, databas
         broker: broker.address,
         ...(own.settings === undefined && (await fill(backlogCount))),
       };
-      const call = (process, operation) => env.call(`${contestant} ${process}`, 'service', operation, args);
+      const call = (process, operation) => env.call(`${contestant} ${process} ${pass}`, 'service', operation, args);
       await call('service', 'prepare');
       await call('consumer', 'startConsumer');
       const roundTripsBefore = await proxy?.countRoundTrips();
@@ -57,5 +64,6 @@ export function runService(kind, contestants, { isRemote = false, store, databas
         perSecond: ((count - warmCount) * 1_000) / (consumer.lastAtMs - service.firstAtMs),
       };
     };
+    return isCounted ? (contestant) => countInTwoPasses((pass) => run(contestant, pass)) : run;
   };
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { openDatabase } from '../clients/database.mjs';
 import { createOrder } from '../clients/orders.mjs';
-import { startCounter } from '../harness/counter.mjs';
+import { startCounter, watchWal } from '../harness/counter.mjs';
 import { getRetainedBytes, getTreeCpuMicros, startMeter } from '../harness/meter.mjs';
 
 const modules = {
@@ -38,16 +38,18 @@ export async function prepare({ implementation, library, backlogCount, ...setup 
  * order has reached its handler.
  */
 export async function serve({ implementation, count, warmCount, backlogCount, gapMs, samplesMemory, ...setup }) {
-  const { database, broker, brokerPid, schema, isCounted } = setup;
+  const { database, broker, brokerPid, schema, pass } = setup;
+  const wal = pass === 'plain' && database.kind === 'postgres' ? await watchWal(database.url) : undefined;
   const readServerMicros = () => [database.pid, brokerPid].map((pid) => (pid ? getTreeCpuMicros(pid) : 0));
-  let [handled, peakBytes, firstAtMs, serverMicros, stopMeter, stopCounter] = [0, 0];
+  let [handled, peakBytes, firstAtMs, serverMicros, stopMeter, stopCounter, walBefore] = [0, 0];
   const allHandled = Promise.withResolvers();
   /** Returns the event that announces an order. */
   const accept = ({ id, index, customer }) => {
     if (handled === warmCount) {
       serverMicros = readServerMicros();
       stopMeter = startMeter();
-      if (isCounted) stopCounter = startCounter({ databaseUrl: database.url, brokerUrl: broker.url });
+      walBefore = wal?.readBytes();
+      if (pass !== undefined) stopCounter = startCounter({ pass, databaseUrl: database.url, brokerUrl: broker.url });
       firstAtMs = getSystemMs();
     }
     // Autovacuum comes too late for a round. With statistics that lack the second queue, pg-boss is several times slower.
@@ -59,13 +61,14 @@ export async function serve({ implementation, count, warmCount, backlogCount, ga
   };
   const { analyze, startOrders } = await loadImplementation(implementation);
   const { stop, send } = await startOrders({ ...setup, db, accept, isBatched: implementation === 'batch' });
-  measureService = () => {
+  measureService = async () => {
     const measured = count - warmCount;
     const counts = stopCounter?.(measured);
     const { cpuMicros, profile } = stopMeter(measured);
     const [databaseCpuMicros, serverCpuMicros] = readServerMicros().map(
       (now, at) => (now - serverMicros[at]) / measured,
     );
+    if (wal !== undefined) counts.walBytes = ((await wal.readBytes()) - (await walBefore)) / measured;
     return { firstAtMs, cpuMicros, databaseCpuMicros, serverCpuMicros, profile, megabytes: peakBytes / 1e6, ...counts };
   };
   closeProcess = async () => {
@@ -73,6 +76,7 @@ export async function serve({ implementation, count, warmCount, backlogCount, ga
     const rows = await db.countOrders();
     await db.drop();
     await db.close();
+    await wal?.close();
     if (handled !== count || rows !== count) throw new Error(`${count} orders gave ${handled} runs and ${rows} rows`);
   };
   if (backlogCount === count) return allHandled.promise;

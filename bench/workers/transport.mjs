@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { loadClient } from '../clients/index.mjs';
+import { startCounter } from '../harness/counter.mjs';
 import { getRetainedBytes, measure, measureArrivals, publishInWindow } from '../harness/meter.mjs';
 
 const maxInFlight = 1_024;
@@ -22,9 +23,9 @@ export async function publishAwaited({ subject, count, requests, event, method, 
   return measure(count, () => Promise.all(Array.from({ length: requests }, loop)));
 }
 
-export async function deliver({ client, broker, subject, handler, size, count, event, hasLanes }) {
+export async function deliver({ client, broker, subject, handler, size, count, event, hasLanes, pass }) {
   const { subscribe } = await loadClient(client, broker);
-  const { onEvent, done } = measureArrivals(count);
+  const { onEvent, done } = measureArrivals(count, pass && (() => startCounter({ pass, brokerUrl: broker.url })));
   const options = {
     subjects: [subject],
     handler,
