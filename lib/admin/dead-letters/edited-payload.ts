@@ -1,8 +1,8 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { isObject } from '../../core/options/rules.js';
 import type { EventView } from '../shared/event-view.js';
-import { isExactNumber, isTooDeepToPrint, parseExactly, replaceWhitespace } from '../shared/exact-json.js';
-import { listValues, stringifyExactly } from '../shared/exact-json.js';
+import { isExactNumber, isTooDeepToPrint, listValues, parseExactly, stringifyExactly } from '../shared/exact-json.js';
+import { findSyntaxError, removeWhitespace } from '../shared/json-text.js';
 import { readPayload } from '../shared/payload.js';
 import { redacted } from '../shared/secret-values.js';
 
@@ -21,7 +21,7 @@ export function applyEdit(stored: Buffer, text: string, view: EventView): Buffer
   if (!isJson && !shownBytes.equals(stored)) reject(describeIncomplete('redact has changed it'));
   if (!isJson && view.payload(stored).truncated) reject(describeIncomplete('limits.payloadBytes has cut it'));
   const edited = isJson ? compactJson(text) : text;
-  if (edited === (isJson ? replaceWhitespace(shown.text, '') : shown.text))
+  if (edited === (isJson ? removeWhitespace(shown.text).toString() : shown.text))
     reject('nothing was changed; replay it without editing');
   if (!isJson || shownBytes.equals(stored)) return Buffer.from(edited);
 
@@ -43,35 +43,10 @@ export function applyEdit(stored: Buffer, text: string, view: EventView): Buffer
  * @throws AdminError (STAN_REJECTED) with the position of the first error
  */
 export function compactJson(text: string): string {
-  const position = findSyntaxError(text);
-  if (position === undefined) return replaceWhitespace(text, '');
-  const lines = text.slice(0, position).split('\n');
-  const where = `line ${lines.length}, column ${(lines.at(-1)?.length ?? 0) + 1} (position ${position})`;
+  const error = findSyntaxError(text);
+  if (error === undefined) return removeWhitespace(text).toString();
+  const where = `line ${error.line}, column ${error.column} (position ${error.position})`;
   return reject(`the edited payload is not valid JSON, unlike the original: see ${where}`);
-}
-
-/** V8 reports no position for an unexpected token, so this finds the shortest start of the text that has one. */
-function findSyntaxError(text: string): number | undefined {
-  const check = (length: number): number | 'unexpected' | undefined => {
-    try {
-      JSON.parse(text.slice(0, length));
-      return undefined;
-    } catch (error) {
-      const { message } = error as SyntaxError;
-      return message.endsWith('is not valid JSON')
-        ? 'unexpected'
-        : Number(/position (\d+)/.exec(message)?.[1] ?? length);
-    }
-  };
-  const found = check(text.length);
-  if (found !== 'unexpected') return found;
-  let [valid, invalid] = [0, text.length];
-  while (invalid - valid > 1) {
-    const middle = Math.floor((valid + invalid) / 2);
-    if (check(middle) === 'unexpected') invalid = middle;
-    else valid = middle;
-  }
-  return valid;
 }
 
 type Path = readonly string[];

@@ -1,7 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { decodeUtf8 } from '../../core/util/utf8.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
-import { parseExactly, replaceWhitespace } from './exact-json.js';
+import { parseExactly } from './exact-json.js';
+import { removeWhitespace } from './json-text.js';
 
 /** A payload as the commands see it. `json` and `empty` are exactly the payloads that a handler can read by default. */
 type Payload =
@@ -26,7 +27,7 @@ export const isUnreadable = ({ kind }: Payload): boolean => kind === 'text' || k
 /** A payload for one line of output. Bytes that are not UTF-8 are shown as `\xfc`, never as replacement characters. */
 export function formatPayload(bytes: Buffer): string {
   const payload = readPayload(bytes);
-  if (payload.kind === 'json') return replaceWhitespace(payload.text, ' ');
+  if (payload.kind === 'json') return removeWhitespace(payload.text, { keepsSpace: true }).toString();
   if (payload.kind !== 'binary') return payload.text;
   return bytes
     .toString('latin1')

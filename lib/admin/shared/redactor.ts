@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { unescape } from 'node:querystring';
+import { isJson } from './json-text.js';
 import { parseValue, redacted, redactJson, redactText } from './secret-values.js';
 
 const defaultNames = [
@@ -54,7 +55,7 @@ export class Redactor {
     let text = isText ? this.redactUrls(original, removed) : original;
     // Most payloads have no secret, and a search reads many. Only an escape can disguise a name.
     if (text.includes('\\') || this.isSecret(text)) {
-      if (isJson(text)) text = redactJson(text, this.isSecret, removed);
+      if (isJson(text.trim())) text = redactJson(text, this.isSecret, removed);
       else if (isText) text = redactText(text, this.isSecret, removed);
     }
     return text === original ? stored : Buffer.from(text);
@@ -119,12 +120,3 @@ const normalizeName = (name: string): string => name.toLowerCase().replace(/[-_]
 
 /** Whether a word can be added to the secret names. An empty one would match every name. */
 export const isRedactableName = (name: unknown): boolean => typeof name === 'string' && normalizeName(name) !== '';
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text.trim());
-    return true;
-  } catch {
-    return false;
-  }
-}

@@ -1,3 +1,4 @@
+import { findSyntaxError, isJson, isWhitespace, removeWhitespace } from '../../admin/shared/json-text.js';
 import { errorText } from '../../core/errors/describe.js';
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import { decodeTextFile } from '../../core/util/utf8.js';
@@ -24,10 +25,11 @@ export function parsePayloads(input: Buffer, source: string, maxBytes = Infinity
   const bytes = normalize(input, source);
   const [first] = readLines(bytes);
   if (first === undefined) throw new UsageError(`${source} is empty; nothing was sent`);
-  const measure = ({ data }: InputPayload): number => (data.length > maxBytes ? compact(data).length : data.length);
+  const measure = ({ data }: InputPayload): number =>
+    data.length > maxBytes ? removeWhitespace(data).length : data.length;
   // In a value that spans several lines, neither the first nor the last line is valid by itself.
   const last = { line: 0, data: bytes.subarray(bytes.lastIndexOf(lineFeed) + 1) };
-  const isJsonLines = [first, last].some((one) => measure(one) > maxBytes || findSyntaxError(one.data) === undefined);
+  const isJsonLines = [first, last].some((one) => measure(one) > maxBytes || isJson(one.data.toString()));
   const whole = { line: first.line, data: bytes.subarray(first.data.byteOffset - bytes.byteOffset) };
   const readValues = (): Iterable<InputPayload> => (isJsonLines ? readLines(bytes) : [whole]);
   let count = 0;
@@ -38,9 +40,10 @@ export function parsePayloads(input: Buffer, source: string, maxBytes = Infinity
         `the event on line ${value.line} of ${source} has ${formatCount(size, 'byte')}, but the server accepts ` +
           `${formatNumber(maxBytes)}; nothing was sent. Shorten it, or raise the server's max_payload`,
       );
-    if (findSyntaxError(value.data) !== undefined)
+    const error = findSyntaxError(value.data.toString());
+    if (error !== undefined)
       throw new UsageError(
-        `line ${value.line + countValidLines(value.data)} of ${source} is not valid JSON; nothing was sent. ` +
+        `line ${value.line + error.line - 1} of ${source} is not valid JSON; nothing was sent. ` +
           'Pass one JSON value, or one value per line',
       );
     count += 1;
@@ -48,16 +51,12 @@ export function parsePayloads(input: Buffer, source: string, maxBytes = Infinity
   return {
     count,
     *[Symbol.iterator]() {
-      for (const { line, data } of readValues()) yield { line, data: compact(data) };
+      for (const { line, data } of readValues()) yield { line, data: removeWhitespace(data) };
     },
   };
 }
 
-const [tab, lineFeed, carriageReturn, space, quote, backslash] = [0x09, 0x0a, 0x0d, 0x20, 0x22, 0x5c];
-
-function isWhitespace(byte: number | undefined): boolean {
-  return byte === space || byte === lineFeed || byte === carriageReturn || byte === tab;
-}
+const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
 /** A copy without a byte order mark or trailing whitespace, in which every line ends with a line feed. */
 function normalize(input: Buffer, source: string): Buffer {
@@ -77,51 +76,11 @@ function* readLines(bytes: Buffer): Generator<InputPayload, void> {
   let line = 1;
   for (let at = 0; at < bytes.length; at += 1) {
     if (!isWhitespace(bytes[at])) {
-      const end = findLineEnd(bytes, at);
+      const found = bytes.indexOf(lineFeed, at);
+      const end = found === -1 ? bytes.length : found;
       yield { line, data: bytes.subarray(at, end) };
       at = end;
     }
     if (bytes[at] === lineFeed) line += 1;
   }
-}
-
-function findLineEnd(bytes: Buffer, from: number): number {
-  const end = bytes.indexOf(lineFeed, from);
-  return end === -1 ? bytes.length : end;
-}
-
-/** Removes the whitespace between tokens. A regular expression overflows its stack on a string with millions of escapes. */
-function compact(json: Buffer): Buffer {
-  const result = Buffer.allocUnsafe(json.length);
-  let [length, isInString, isEscaped] = [0, false, false];
-  for (let at = 0; at < json.length; at += 1) {
-    const byte = json[at] ?? 0;
-    if (isInString || !isWhitespace(byte)) result[length++] = byte;
-    if (byte === quote && !isEscaped) isInString = !isInString;
-    isEscaped = byte === backslash && !isEscaped;
-  }
-  return result.subarray(0, length);
-}
-
-function findSyntaxError(json: Buffer | string): string | undefined {
-  try {
-    JSON.parse(json.toString());
-    return undefined;
-  } catch (error) {
-    return errorText(error);
-  }
-}
-
-/** V8 gives no position for an unexpected token, so this bisects for the longest prefix that is merely incomplete. */
-function countValidLines(invalidJson: Buffer): number {
-  let [valid, invalid] = [-1, invalidJson.length - 1];
-  while (invalid - valid > 1) {
-    const middle = Math.floor((valid + invalid) / 2);
-    const prefix = invalidJson.toString('utf8', 0, findLineEnd(invalidJson, middle) + 1);
-    const error = findSyntaxError(prefix);
-    if (error === undefined || error.startsWith('Unexpected end') || error.includes(`at position ${prefix.length}`))
-      valid = middle;
-    else invalid = middle;
-  }
-  return invalidJson.subarray(0, invalid).reduce((count, byte) => count + Number(byte === lineFeed), 0);
 }
