@@ -2,8 +2,8 @@ import { findScheduleId } from '../../core/cron/occurrence.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
 import { decodeHeaders } from '../../core/payload/headers.js';
 import type { EventQuery } from '../api/events.js';
-import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
+import { isKeyAlias, isKeyOrAlias } from '../shared/key-alias.js';
 import { isUnreadable, readPayload } from '../shared/payload.js';
 import { createFieldFinder, createFieldMatcher, getField } from '../shared/payload-fields.js';
 
@@ -52,8 +52,7 @@ export class EventMatcher {
   private hasStoredHeader(headerText: string): boolean {
     if (this.header === undefined) return false;
     const [name, value] = this.header;
-    const stored = decodeHeaders(headerText).get(name);
-    return stored === value || (stored !== undefined && isKeyAlias(value));
+    return isKeyOrAlias(value, decodeHeaders(headerText).get(name));
   }
 
   private matchesHeaders(headerText: string, data: Buffer): boolean {
@@ -67,10 +66,9 @@ export class EventMatcher {
   private isOccurrence(event: MatchedEvent): boolean {
     const [name, value = ''] = this.header ?? [];
     const scheduleId = name === 'id' ? findScheduleId(event) : undefined;
-    if (scheduleId === undefined) return false;
-    if (isKeyAlias(value)) return toKeyAlias(scheduleId) === value;
+    if (!isKeyOrAlias(value, scheduleId)) return false;
+    if (isKeyAlias(value)) return true;
     const { data, headerText } = event;
-    if (scheduleId !== value) return false;
     return (
       this.view.headers(headerText, this.view.mask(data, headerText))['id'] === decodeHeaders(headerText).get('id')
     );

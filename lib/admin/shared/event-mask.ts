@@ -1,5 +1,5 @@
-import { createHash } from 'node:crypto';
 import type { HiddenValues } from './hidden-values.js';
+import { toKeyAlias } from './key-alias.js';
 import type { Redaction } from './redaction.js';
 
 /** What replaces an error text that may quote a hidden value. */
@@ -38,10 +38,3 @@ export class EventMask {
     return this.redact.hidesPayloads || this.values?.replace(key) !== key ? toKeyAlias(key) : key;
   }
 }
-
-/** The same in every process, since an action may reach another replica than the list did. */
-export function toKeyAlias(key: string): string {
-  return `[redacted ${createHash('sha256').update(key).digest('hex').slice(0, 8)}]`;
-}
-
-export const isKeyAlias = (key: string): boolean => /^\[redacted [\da-f]{8}\]$/.test(key);

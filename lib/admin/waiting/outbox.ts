@@ -8,11 +8,11 @@ import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';
 import type { AdminContext } from '../shared/context.js';
-import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
 import type { EventMask } from '../shared/event-mask.js';
 import type { EventView } from '../shared/event-view.js';
 import { Failures } from '../shared/failures.js';
 import { toIsoTime } from '../shared/format.js';
+import { resolveKey } from '../shared/key-alias.js';
 import type { Store } from '../shared/store.js';
 
 export class Outbox implements Api.StanAdminOutbox {
@@ -115,13 +115,9 @@ export class Outbox implements Api.StanAdminOutbox {
     return lists.flatMap((entries) => entries ?? []);
   }
 
-  /** The id may be the alias of a hidden one, which only a scan can resolve. */
   private async resolveAlias({ id, ...scope }: OutboxFilter): Promise<OutboxFilter> {
-    if (id === undefined || !isKeyAlias(id)) return { ...scope, id };
-    const ids = (await this.find(scope, maxScannedEvents)).map((entry) => entry.id);
-    const [found = id, other] = new Set(ids.filter((one) => toKeyAlias(one) === id));
-    if (other === undefined) return { ...scope, id: found };
-    throw new AdminError('STAN_REJECTED', `several ids are shown as ${id}: pass the id itself; nothing was changed`);
+    const scan = async (): Promise<string[]> => (await this.find(scope, maxScannedEvents)).map((entry) => entry.id);
+    return { ...scope, id: id === undefined ? undefined : await resolveKey(id, 'id', scan) };
   }
 }
 

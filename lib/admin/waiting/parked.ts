@@ -5,10 +5,10 @@ import type { ActionResult } from '../api/common.js';
 import type * as Api from '../api/waiting.js';
 import * as is from '../shared/arguments.js';
 import type { AdminContext } from '../shared/context.js';
-import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
 import type { EventMask } from '../shared/event-mask.js';
 import { Failures } from '../shared/failures.js';
 import { toIsoTime } from '../shared/format.js';
+import { resolveKey } from '../shared/key-alias.js';
 import type { ReadableEntity, Store } from '../shared/store.js';
 import { waitingRules } from './outbox.js';
 
@@ -88,13 +88,10 @@ export class Parked implements Api.StanAdminParked {
   }
 }
 
-/** The key may be the alias of a hidden one, which only a scan can resolve. */
-async function findEntity(store: Store, { key, ...scope }: EntityName): Promise<ParkedEntity | undefined> {
-  if (!isKeyAlias(key)) return (await store.read((admin) => admin.listParked({ ...scope, key }, 1)))[0];
-  const entities = await store.read((admin) => admin.listParked(scope, maxScannedEntities));
-  const [found, other] = entities.filter((entity) => toKeyAlias(entity.key) === key);
-  if (other === undefined) return found;
-  throw new AdminError('STAN_REJECTED', `several keys are shown as ${key}: pass the key itself; nothing was changed`);
+async function findEntity(store: Store, { key: given, ...scope }: EntityName): Promise<ParkedEntity | undefined> {
+  const scan = async (): Promise<string[]> => (await store.listParked(scope, maxScannedEntities)).map(({ key }) => key);
+  const [found] = await store.listParked({ ...scope, key: await resolveKey(given, 'key', scan) }, 1);
+  return found;
 }
 
 const maxScannedEntities = 100_000;

@@ -1,7 +1,7 @@
 import type { RetryRecord, StoredRetry } from '../../core/driver/waiting-stream.js';
 import { covers } from '../../core/options/subject-patterns.js';
 import type { RetryQuery } from '../api/retries.js';
-import { isKeyAlias, toKeyAlias } from '../shared/event-mask.js';
+import { isKeyOrAlias } from '../shared/key-alias.js';
 import { maskError } from '../shared/mask-error.js';
 import type { MaskReader } from '../shared/mask-reader.js';
 import { RetryGrouping } from './retry-groups.js';
@@ -65,8 +65,7 @@ export class RetryFilter {
 
   private matchesTexts({ subject, key, error }: RetryRecord): boolean {
     const { key: wanted, keys, q } = this.query;
-    const isKey = (given: string): boolean =>
-      given === key || (key !== undefined && isKeyAlias(given) && given === toKeyAlias(key));
+    const isKey = (given: string): boolean => isKeyOrAlias(given, key);
     return (
       (wanted === undefined || isKey(wanted)) &&
       keys?.some(isKey) !== false &&
