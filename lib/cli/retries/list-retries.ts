@@ -1,5 +1,5 @@
 import type { RedeliveryItem, RedeliveryList, RetryItem, RetryQuery, StanAdmin } from '../../admin/index.js';
-import { formatAge, formatGroup } from '../../core/util/format.js';
+import { formatAge, formatDue, formatGroup } from '../../core/util/format.js';
 import { printUnavailable, printWarnings } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { isUserFacing, printMessage, toMessage } from '../shared/cli-io.js';
@@ -68,9 +68,4 @@ function toRedeliveryRow(item: RedeliveryItem, nowMs: number): string[] {
   if (state === 'hanging') return [...event, '', '', 'still running', 'its handler does not return'];
   const next = retryAt === undefined ? 'redelivery' : `redelivery ${formatDue(retryAt, nowMs)}`;
   return [...event, String(deliveries), '', next, error];
-}
-
-function formatDue(time: string, nowMs: number): string {
-  const leftMs = Date.parse(time) - nowMs;
-  return leftMs > 0 ? `in ${formatAge(leftMs)}` : `${formatAge(-leftMs)} overdue`;
 }

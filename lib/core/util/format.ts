@@ -59,6 +59,12 @@ export function shortenMessage(message: string, maxLength: number): string {
   return `${start} … ${text.slice(text.lastIndexOf('\n')).trim()}`.slice(0, maxLength);
 }
 
+/** `in 5m`, or `5m overdue` */
+export function formatDue(time: string, nowMs = Date.now()): string {
+  const leftMs = Date.parse(time) - nowMs;
+  return leftMs > 0 ? `in ${formatAge(leftMs)}` : `${formatAge(-leftMs)} overdue`;
+}
+
 /** Why a replay was acked without a run of its handler. */
 export const skipReasons = {
   stale: 'its version was already applied or skipped',

@@ -7,6 +7,7 @@ export {
   formatCopy,
   formatCount,
   formatDeliveries,
+  formatDue,
   formatDuration,
   formatGroup,
   formatNumber,
@@ -20,12 +21,6 @@ export const formatList = (items: readonly string[]): string => new Intl.ListFor
 export function formatRate(perSecond: number): string {
   if (perSecond > 0 && perSecond < 0.01) return '<0.01';
   return formatNumber(Number(perSecond.toFixed(perSecond < 1 ? 2 : perSecond < 10 ? 1 : 0)));
-}
-
-/** `in 5m`, or `5m overdue` */
-export function formatDue(time: string): string {
-  const overdueMs = getAgeMs(time);
-  return overdueMs > 0 ? `${formatAge(overdueMs)} overdue` : `in ${formatAge(-overdueMs)}`;
 }
 
 export const getAgeMs = (time: string): number => Date.now() - Date.parse(time);

@@ -219,7 +219,8 @@ function EventRow({ item }: { item: RetryItem }): VNode {
   );
 }
 
-export const describeRetry = (done: number): string => `${formatCount(done, 'event')} will be retried now.`;
+export const describeRetry = (done: number): string =>
+  done === 0 ? 'Nothing is left to retry.' : `${formatCount(done, 'event')} will be retried now.`;
 
 const givingUp = {
   isDestructive: true,

@@ -7,7 +7,7 @@ import { href, navigate } from './location.js';
 import type { Filters } from './location.js';
 import { listQueues } from './queue.js';
 import { Redeliveries } from './redeliveries.js';
-import { Retries } from './retries.js';
+import { describeRetry, Retries } from './retries.js';
 import { useSession } from './session.js';
 import type { Action } from './session.js';
 import { useResource } from './use-resource.js';
@@ -183,9 +183,6 @@ function OutboxRow({ item, isRepeated }: { item: OutboxItem; isRepeated: boolean
     </tr>
   );
 }
-
-const describeRetry = (done: number): string =>
-  done === 0 ? 'Nothing is left to retry.' : `${formatCount(done, 'event')} will be retried now.`;
 
 function createDiscardAction({ service, subject, id }: OutboxItem): Action {
   return {
