@@ -1,12 +1,13 @@
 import {
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  readlinkSync,
   rmSync,
   statSync,
   truncateSync,
-  utimesSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -136,10 +137,10 @@ describe('a deleted channel', () => {
   });
 });
 
-describe('a store without a temporary folder', () => {
+describe.runIf(process.platform === 'linux')('a store without a temporary folder (needs /proc)', () => {
   it('removes megabytes of messages, and deletes a large channel, without a temporary file', async () => {
     const { directory } = freshDirectory();
-    const temporary = watchTemporaryFolder();
+    const listTemporaryFiles = watchTemporaryFiles();
     const store = await opened(directory);
     const [expiring, deleted] = ['expiring', 'deleted'].map((name) => store.createChannel(name).messages);
     for (let sequence = 1; sequence <= 2_000; sequence += 1)
@@ -148,9 +149,9 @@ describe('a store without a temporary folder', () => {
     expiring.removeThrough(1_999);
     expect(expiring.bytes).toBe(1_000);
     store.deleteChannel('deleted');
+    expect(listTemporaryFiles()).toEqual([]);
     await store.close();
     expect(await readState(store)).toMatchObject({ channels: [{ name: 'expiring', count: 1 }] });
-    expect(temporary.wasUsed()).toBe(false);
   });
 });
 
@@ -214,13 +215,15 @@ function freshDirectory(): { directory: string; file: string } {
   return { directory, file: join(directory, 'broker.sqlite') };
 }
 
-/** SQLite unlinks a temporary file at once, but the folder's modification time shows it. The setting is global. */
-function watchTemporaryFolder(): { wasUsed(): boolean } {
+/** SQLite's temporary files have no name, but are open until the transaction ends. Their folder is a global setting. */
+function watchTemporaryFiles(): () => string[] {
   const { directory } = freshDirectory();
-  utimesSync(directory, 0, 0);
   edit(':memory:', `PRAGMA temp_store_directory = '${directory}'`);
   cleanUpAfterTest(() => edit(':memory:', "PRAGMA temp_store_directory = ''"));
-  return { wasUsed: () => statSync(directory).mtimeMs !== 0 };
+  return () =>
+    readdirSync('/proc/self/fd')
+      .map((descriptor) => `/proc/self/fd/${descriptor}`)
+      .filter((link) => existsSync(link) && readlinkSync(link).startsWith(directory));
 }
 
 async function opened(directory: string): Promise<FileStore> {
