@@ -10,7 +10,15 @@ const limits = {
 };
 
 /** What differs on purpose, by the baseline's version and the cell. Each entry needs an upgrade note. */
-const intendedBreaks = {};
+const intendedBreaks = {
+  '3.0.0': {
+    // The trigger renumbers a row only if its key needs it.
+    'postgres / objects': {
+      "function nestjs_stan.outbox_number() of migrate: 'auto'": 'md5 6edc72bec9d92518e24fcccd94b3424c',
+      'function nestjs_stan.outbox_number() of migrationSql()': 'md5 6edc72bec9d92518e24fcccd94b3424c',
+    },
+  },
+};
 
 /** Whether a regression is listed as intended: a figure within its limit, or a database object with that definition. */
 export function isIntended(baselineVersion, cell, { what, to }, breaks = intendedBreaks) {
