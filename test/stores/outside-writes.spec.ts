@@ -2,10 +2,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import type { EventEmitter } from 'node:events';
+import { createRequire } from 'node:module';
 import { Propagation } from '@nestjs-cls/transactional';
 import { Controller, UseFilters, UseGuards, UseInterceptors } from '@nestjs/common';
 import { Ctx, Payload } from '@nestjs/microservices';
 import { drizzle } from 'drizzle-orm/node-postgres';
+import knex from 'knex';
 import { ClsGuard, ClsInterceptor } from 'nestjs-cls';
 import {
   allowOutsideWrites,
@@ -16,7 +18,14 @@ import {
   StanParked,
 } from 'nestjs-stan';
 import type { OutsideWriteError, StanContext } from 'nestjs-stan';
-import { PostgresEventStore, fromPg, fromPrisma, fromTransactionHost, fromTypeOrm } from 'nestjs-stan/postgres';
+import {
+  PostgresEventStore,
+  fromKnex,
+  fromPg,
+  fromPrisma,
+  fromTransactionHost,
+  fromTypeOrm,
+} from 'nestjs-stan/postgres';
 import pg from 'pg';
 import Cursor from 'pg-cursor';
 import { throwError } from 'rxjs';
@@ -192,6 +201,43 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
     });
   },
 );
+
+// A monorepo or a bundle may have a pg that cannot be found from this package or from the working directory.
+it.each([
+  ['fromPg()', (ownPg) => new ownPg.Pool({ connectionString: postgres.url }), fromPg],
+  ['fromKnex()', (ownPg) => createKnex(ownPg), fromKnex],
+])("with %s, the other pools of the store's own copy of pg are watched", async (_name, createClient, createAdapter) => {
+  const [ownPg, { table, insert, read }] = [loadCopyOfPg(), await createTable()];
+  const [client, other] = [createClient(ownPg), new ownPg.Pool({ connectionString: postgres.url, max: 1 })];
+  cleanUpAfterTest(() => Promise.all([client.destroy?.() ?? client.end(), other.end()]));
+  const store = new PostgresEventStore(createAdapter(client), { schema: postgres.schema() });
+  const inRoute = AsyncLocalStorage.snapshot();
+  const handler = async () => {
+    const connection = await other.connect();
+    const route = inRoute(() => other.query(insert('route')));
+    connection.release();
+    await route;
+    await other.query(insert('outside'));
+  };
+  const run = store.transaction((tx) => store.watchWrites(tx, handler, vi.fn()));
+  await expect(run).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE', table });
+  expect(await read()).toEqual(['route']);
+});
+
+function loadCopyOfPg(): typeof pg {
+  const require = createRequire(import.meta.url);
+  const loaded = Object.entries(require.cache).filter(([path]) => /node_modules[\\/]pg(-pool)?[\\/]/.test(path));
+  for (const [path] of loaded) Reflect.deleteProperty(require.cache, path);
+  const copy = require('pg');
+  Object.assign(require.cache, Object.fromEntries(loaded));
+  return copy;
+}
+
+function createKnex(driver: typeof pg) {
+  const db = knex({ client: 'pg', connection: postgres.url, pool: { min: 0, max: 2 } });
+  db.client.driver = driver;
+  return db;
+}
 
 describe('a handler on a pg pool', () => {
   const open = async (options = {}) => {

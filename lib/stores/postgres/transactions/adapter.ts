@@ -50,8 +50,8 @@ export function createAdapter<Tx>(getPool: PoolGetter, sql: StanSql<Tx>): StanSq
 export function readPoolOption(given: unknown, owner: string, findPool: PoolGetter = () => undefined): PoolGetter {
   const warning =
     `${owner} has no option pool, so the store cannot see its connections: a statement that is not awaited may break a ` +
-    'transaction unnoticed, a connection may be reused with its transaction open after query_timeout, and none is kept free ' +
-    'for the outbox relay. If the library runs on a pg Pool, pass it as { pool }';
+    'transaction unnoticed, writes outside of it are not refused, a connection may be reused with its transaction open after ' +
+    'query_timeout, and none is kept free for the outbox relay. If the library runs on a pg Pool, pass it as { pool }';
   if (given === undefined)
     return Object.assign(findPool, { getWarning: () => (findPool() === undefined ? warning : undefined) });
   const pool = wrapPgPool(given);

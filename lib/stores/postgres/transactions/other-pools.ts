@@ -1,49 +1,36 @@
-import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { EventEmitter } from 'node:events';
 
 import { bindCallback } from './transaction-context.js';
 import { WatchedClient } from './watched-client.js';
 
-/** Watches the clients of pg that belong to no adapter's pool. pg has no hook for that, so this wraps two methods. Idempotent. */
-export function watchOtherPools(): void {
-  if (isWatching) return;
-  isWatching = true;
-  for (const { Client, Pool } of findPg()) {
-    const { query } = Client.prototype;
-    Client.prototype.query = function (...args) {
-      return WatchedClient.sendIfAllowed(this, args, (checked) => query.apply(this, checked));
-    };
-    // Otherwise a statement that waits for a connection would count as that of the handler which releases one.
-    const pool = Reflect.getPrototypeOf(Pool.prototype) as { connect: Method };
-    const { connect } = pool;
-    pool.connect = function (...args) {
-      return connect.apply(this, bindCallback(args));
-    };
-  }
+/**
+ * Watches the clients of pg that belong to no adapter's pool. pg has no hook for that, so this wraps two methods on the classes of
+ * the transaction's own client and pool. Idempotent.
+ */
+export function watchOtherPools(ownClient: unknown, ownPool: unknown): void {
+  const client = findBasePrototype(ownClient);
+  const pool = findBasePrototype(ownPool);
+  if (client === undefined || pool === undefined || patched.has(client)) return;
+  patched.add(client);
+  const { query } = client;
+  client.query = function (...args) {
+    return WatchedClient.sendIfAllowed(this, args, (checked) => query.apply(this, checked));
+  };
+  // Otherwise a statement that waits for a connection would count as that of the handler which releases one.
+  const { connect } = pool;
+  pool.connect = function (...args) {
+    return connect.apply(this, bindCallback(args));
+  };
 }
 
-/** Not imported, so that a bundler does not look for the package in apps that lack it. */
-function findPg(): Set<Pg> {
-  const found = new Set<Pg>();
-  for (const from of [import.meta.url, join(process.cwd(), 'package.json')]) {
-    try {
-      const pg = createRequire(from)('pg') as Pg;
-      // A test's mock of the package has neither.
-      if ('query' in pg.Client.prototype && 'connect' in (Reflect.getPrototypeOf(pg.Pool.prototype) ?? {}))
-        found.add(pg);
-    } catch {
-      // It is not installed there.
-    }
-  }
-  return found;
+/** pg's `Client` and `Pool` extend `EventEmitter` directly. An app may use a subclass of either, and a test a mock. */
+function findBasePrototype(instance: unknown): PgPrototype | undefined {
+  if (!(instance instanceof EventEmitter)) return undefined;
+  const prototype = Reflect.getPrototypeOf(instance);
+  if (Object.getPrototypeOf(prototype) !== EventEmitter.prototype) return findBasePrototype(prototype);
+  return prototype !== null && 'query' in prototype && 'connect' in prototype ? (prototype as PgPrototype) : undefined;
 }
 
-let isWatching = false;
+const patched = new WeakSet<object>();
 
-type Method = (this: object, ...args: unknown[]) => unknown;
-
-interface Pg {
-  readonly Client: { readonly prototype: { query: Method } };
-  /** A subclass of pg-pool's class. */
-  readonly Pool: { readonly prototype: object };
-}
+type PgPrototype = Record<'query' | 'connect', (this: object, ...args: unknown[]) => unknown>;
