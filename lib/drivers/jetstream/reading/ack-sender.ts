@@ -1,5 +1,6 @@
 import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import type { ConsumerInfo } from '../connection/jetstream-api.js';
+import type { AckDelay } from '../connection/outbound-commands.js';
 import { AckConfirmations } from './ack-confirmations.js';
 import { ackText, nakText } from './jetstream-message.js';
 import type { JetStreamMessage, MessageAcks } from './jetstream-message.js';
@@ -53,7 +54,7 @@ export class AckSender implements MessageAcks {
     if (this.request.singleActive === true || (message.redelivered && this.confirmations.isIdle))
       this.confirmations.ack(message);
     else if (wire === undefined) return this.respond(message, ackText);
-    else wire.ack(message, this.request.mayDelayAck?.() === true);
+    else wire.ack(message, this.getAckDelay());
     this.requests.settled(message);
     return true;
   }
@@ -105,6 +106,11 @@ export class AckSender implements MessageAcks {
     const unacked = this.requests.takeUnacked();
     for (const { reply } of unacked) this.send(reply, nakText);
     return unacked.length;
+  }
+
+  private getAckDelay(): AckDelay {
+    if (this.request.mayDelayAck?.() === true) return 'command';
+    return this.request.isRunningWaves?.() === true ? 'wave' : 'none';
   }
 
   /**

@@ -27,6 +27,18 @@ describe('many events in one socket read', () => {
     expect(await countRunsPerTurn(acceptAtOnce({ concurrency: 100 }).harness)).toEqual([64, 100, 100, 100, 100]);
   });
 
+  it.each([
+    [{}, true],
+    [{ concurrency: 64 }, false],
+    [{ ackMode: 'onArrival' }, false],
+    [{ ackMode: 'onDelivery', durableName: 'orders' }, false],
+  ])('with %o, let the acks of several waves share a write until all have started: %s', async (options, mayShare) => {
+    const { harness } = acceptAtOnce(options);
+    expect(harness.pipeline.scheduler.isRunningWaves()).toBe(mayShare);
+    await countRunsPerTurn(harness);
+    expect(harness.pipeline.scheduler.isRunningWaves()).toBe(false);
+  });
+
   it('start in bursts again after the previous ones have finished', async () => {
     const { harness } = acceptAtOnce({});
     await countRunsPerTurn(harness);
