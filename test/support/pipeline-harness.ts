@@ -57,7 +57,7 @@ export class PipelineHarness {
   hasListeners = false;
   /** Reads the bytes of an event. */
   decode: (bytes: Buffer) => unknown = decodeJson;
-  /** A synchronous handler that replaces the one that the test completes. */
+  /** A handler that replaces the one that the test completes, and has ended when it returns. */
   handleAtOnce: ((data: unknown, delivery: Run) => void) | undefined;
   /** The limit of `perKey.perSecond`, for every key. */
   keyRate: Limit | undefined;
@@ -120,10 +120,10 @@ export class PipelineHarness {
     return this.events.filter((event): event is Extract<DeliveryEvent, { type: Type }> => event.type === type);
   }
 
-  private handle(data: unknown, delivery: Run): Promise<unknown> | undefined {
+  private handle(data: unknown, delivery: Run): Promise<unknown> {
     if (this.handleAtOnce !== undefined) {
       this.handleAtOnce(data, delivery);
-      return undefined;
+      return Promise.resolve();
     }
     return new Promise((resolve, reject) => {
       this.runs.push({

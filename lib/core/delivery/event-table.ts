@@ -1,7 +1,7 @@
 import type { DriverMessage } from '../driver/driver.js';
 import type { Clock } from '../util/clock.js';
+import { SequenceMap } from '../util/sequence-map.js';
 import { IdleSignal } from '../util/synchronization.js';
-import { SequenceMap } from './positions/sequence-map.js';
 import type { Source } from './sources.js';
 import { TrackedEvent } from './tracked-event.js';
 import type { EventOwner, Failure } from './tracked-event.js';

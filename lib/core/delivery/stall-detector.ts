@@ -46,7 +46,7 @@ export class StallDetector {
   }
 
   isHanging(run: Run): boolean {
-    return this.getHangingMs(run, this.runner.running.get(run) ?? Infinity) !== undefined;
+    return this.getHangingMs(run, run.sinceMs) !== undefined;
   }
 
   /**
@@ -131,8 +131,8 @@ export class StallDetector {
       const forMs = this.getHangingMs(run, sinceMs);
       if (forMs !== undefined) hanging.push({ event, run, forMs });
     };
-    for (const [run, sinceMs] of this.runner.running)
-      if (!isUnlimited || run.waitsFor !== undefined) check(run.event, sinceMs, run);
+    for (const run of this.runner.listRunning())
+      if (!isUnlimited || run.waitsFor !== undefined) check(run.event, run.sinceMs, run);
     const { lanes, keys } = this.scheduler;
     for (const { event, sinceMs } of (lanes ?? keys)?.reader.listDecoding() ?? []) check(event, sinceMs);
     return hanging.sort((one, other) => other.forMs - one.forMs);

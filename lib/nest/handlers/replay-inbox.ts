@@ -68,10 +68,10 @@ export class ReplayInbox {
    * `left` if it must be redelivered. Each service on a dead-letter subject receives its own copy, so those of other
    * services are acked immediately.
    */
-  replay(replay: Replay, delivery: Run, dispatch: Dispatch): Promise<'left' | undefined> | undefined {
+  replay(replay: Replay, delivery: Run, dispatch: Dispatch): Promise<'left' | undefined> {
     const { service } = replay;
     if (service !== this.service && !this.group.handlers.some((handler) => handler.service === service))
-      return undefined;
+      return Promise.resolve(undefined);
     return this.reads
       .run(async () => (replay.version === 1 ? replay : this.read(replay)))
       .then((deadLetter) =>

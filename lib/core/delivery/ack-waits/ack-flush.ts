@@ -22,7 +22,7 @@ export class AckFlush {
   private runFlushed(): void {
     const flushed = [...this.unflushed];
     for (const event of flushed) this.startRun(event);
-    // A synchronous handler can start another event, which must still find these here and queue behind them.
+    // A handler's call can start another event, which must still find these here and queue behind them.
     this.unflushed.splice(0, flushed.length);
     if (this.unflushed.length > 0) setImmediate(() => this.runFlushed());
   }

@@ -1,6 +1,6 @@
 import type { StartAt } from '../../options/subscription.js';
+import { SequenceMap } from '../../util/sequence-map.js';
 import { HandledMemory } from './handled-memory.js';
-import { SequenceMap } from './sequence-map.js';
 import { SettledRanges } from './settled-ranges.js';
 import type { KnownMessage } from './settled-ranges.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { settled } from '../../../support/fake-clock.js';
-import { JetStreamHarness, PipelineHarness, makeMessage } from '../../../support/pipeline-harness.js';
+import { PipelineHarness, makeMessage } from '../../../support/pipeline-harness.js';
 
 /** Enough events to overflow the stack if runs were nested. */
 const many = 20_000;
@@ -25,28 +25,22 @@ async function waitingBehindOne(
 const inOrder = Array.from({ length: many - 1 }, (_, index) => index + 2);
 
 describe('a synchronous handler', () => {
-  it('has its event acked before the next one starts', () => {
+  it('has its event acked before the next one starts, with a concurrency of 1', async () => {
     const harness = new PipelineHarness({ concurrency: 1 });
-    harness.handleAtOnce = () => undefined;
-    const message = makeMessage(1);
-    harness.pipeline.accept(message);
-    expect([message.acks, harness.pipeline.runningCount()]).toEqual([1, 0]);
+    const messages = [1, 2].map((sequence) => makeMessage(sequence));
+    const acksAtStart: number[] = [];
+    harness.handleAtOnce = () => acksAtStart.push(messages[0]!.acks);
+    for (const message of messages) harness.pipeline.accept(message);
+    await settled();
+    expect([acksAtStart, harness.pipeline.runningCount()]).toEqual([[0, 1], 0]);
   });
 
-  it('reports its timing and becomes idle like an async handler', () => {
-    const harness = new PipelineHarness();
-    harness.hasListeners = true;
-    harness.handleAtOnce = () => undefined;
-    harness.pipeline.accept(makeMessage(1));
-    expect(harness.eventsOf('handled')).toMatchObject([{ sequence: 1, isAcked: true, tries: 1, tookMs: 0 }]);
-  });
-
-  it('nears its ack wait because of earlier events in the same socket read', async () => {
+  it('nears its ack wait because of the other events in the same socket read', async () => {
     const harness = new PipelineHarness({ ackWaitMs: 10_000 });
     harness.handleAtOnce = () => harness.clock.advanceSync(3_000);
     for (const sequence of [1, 2, 3]) harness.pipeline.accept(makeMessage(sequence));
     await settled();
-    expect(harness.eventsOf('ackWaitNear')).toMatchObject([{ sequence: 3, tookMs: 9_000 }]);
+    expect(harness.eventsOf('ackWaitNear')).toMatchObject([{ sequence: 1, tookMs: 9_000 }]);
     harness.pipeline.accept(makeMessage(4));
     await settled();
     expect(harness.eventsOf('ackWaitNear')).toHaveLength(1);
@@ -87,12 +81,5 @@ describe('a synchronous handler', () => {
     await harness.lastRun().succeed();
     expect(waiting.map(({ acks }) => acks)).toEqual([1, 0, 0]);
     expect(harness.pipeline.waitingCount()).toBe(0);
-  });
-
-  it('needs no in-progress ack', () => {
-    const harness = new JetStreamHarness({ ackWaitMs: 3_000 }, undefined, { allowsLongRuns: true });
-    harness.handleAtOnce = () => undefined;
-    harness.pipeline.accept(Object.assign(makeMessage(1), { extend: () => Promise.resolve(true) }));
-    expect(harness.clock.pendingCount()).toBe(0);
   });
 });

@@ -253,7 +253,7 @@ it('only events that wait for their retry count as delayed', async () => {
   expect(harness.pipeline.delayedCount()).toBe(1);
 });
 
-it('after a synchronous run, a queued event of a group still starts only within its ack wait', async () => {
+it('after a run that took no time, a queued event of a group still starts only within its ack wait', async () => {
   const harness = new PipelineHarness({ ackWaitMs, queueGroup: 'orders', concurrency: 1 });
   harness.handleAtOnce = () => undefined;
   await harness.arrive(1);
