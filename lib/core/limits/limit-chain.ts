@@ -27,7 +27,7 @@ export class LimitChain {
 
   /** See `Limit`. */
   get mayOutlastAckWait(): boolean {
-    return this.limits.some((limit) => limit.mayOutlastAckWait);
+    return !this.isEmpty && this.limits.some((limit) => limit.mayOutlastAckWait);
   }
 
   get isThrottled(): boolean {

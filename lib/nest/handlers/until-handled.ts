@@ -9,6 +9,13 @@ import type { StanContext } from '../stan-context.js';
  * error, or the call of the method, with a value.
  */
 export function untilHandled(context: StanContext, result: unknown): Promise<void> | undefined {
+  if (result !== undefined) return untilResultHandled(context, result);
+  // Hot path: most methods return nothing, which needs no closure.
+  recordValue(context);
+  return finish(context);
+}
+
+function untilResultHandled(context: StanContext, result: unknown): Promise<void> | undefined {
   const work = untilComplete(result, () => recordValue(context));
   return work === undefined ? finish(context) : work.then(() => finish(context));
 }

@@ -37,7 +37,10 @@ export class SkippedEvents {
     }
     const endsBacklog = typeof backlog === 'object' && timestampNs > backlog.untilNs;
     this.findGap(sequence - 1, consumerSequence - 1, endsBacklog, eventBytes);
-    this.position = { sequence, deliveries: consumerSequence, redeliveries: 0, sinceMs: timestampNs / nsPerMs };
+    position.sequence = sequence;
+    position.deliveries = consumerSequence;
+    position.redeliveries = 0;
+    position.sinceMs = timestampNs / nsPerMs;
     if (this.source?.method === 'backlog' && typeof this.backlog !== 'object')
       this.backlog = hasMore ? 'unmeasured' : undefined;
   }
@@ -93,17 +96,19 @@ export class SkippedEvents {
   /** Records a gap if the consumer has reached the sequence `to` with too few deliveries. */
   private findGap(to: number, deliveries: number, endsBacklog: boolean, eventBytes: number): void {
     const { position, backlog } = this;
-    const add = (from: number, count: number, sinceMs: number): void => {
-      if (count > 0 && this.gaps.length < maxGaps)
-        this.gaps.push({ from, to, sinceMs, eventBytes, exceptCount: Math.max(0, to - from + 1 - count) });
-    };
     if (this.source?.method === 'sequences') {
-      const sentCount = deliveries - position.deliveries - position.redeliveries;
-      add(position.sequence + 1, to - position.sequence - sentCount, position.sinceMs);
+      const count = to - position.sequence - (deliveries - position.deliveries - position.redeliveries);
+      if (count > 0) this.addGap({ from: position.sequence + 1, to, sinceMs: position.sinceMs, eventBytes }, count);
     } else if (endsBacklog && typeof backlog === 'object') {
-      add(backlog.from, backlog.deliveries - deliveries, backlog.sinceMs);
+      const count = backlog.deliveries - deliveries;
+      if (count > 0) this.addGap({ from: backlog.from, to, sinceMs: backlog.sinceMs, eventBytes }, count);
       this.backlog = undefined;
     }
+  }
+
+  /** @param count - how many events of the range were skipped */
+  private addGap(gap: Omit<Gap, 'exceptCount'>, count: number): void {
+    if (this.gaps.length < maxGaps) this.gaps.push({ ...gap, exceptCount: Math.max(0, gap.to - gap.from + 1 - count) });
   }
 }
 
@@ -111,13 +116,13 @@ export class SkippedEvents {
 type Method = 'sequences' | 'backlog' | 'none';
 
 interface Position {
-  readonly sequence: number;
+  sequence: number;
   /** The consumer's deliveries at `sequence`. */
-  readonly deliveries: number;
+  deliveries: number;
   /** The redeliveries that have arrived here since. */
   redeliveries: number;
   /** No event after `sequence` was stored before this time. */
-  readonly sinceMs: number;
+  sinceMs: number;
 }
 
 interface Gap extends Required<LostRange> {
