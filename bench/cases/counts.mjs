@@ -6,7 +6,7 @@ import { runService } from '../harness/run-service.mjs';
 
 const brokers = { stan: 'NATS Streaming', jetstream: 'JetStream' };
 
-const bare = { description: '128 B to a bare handler', handler: 'bare', event: createEvent('128 B'), size: 40_000 };
+const bare = { description: '128 B to a bare handler', handler: 'bare', event: createEvent('128 B'), size: 80_000 };
 const large = { description: '16 KB to a bare handler', handler: 'bare', event: createEvent('16 KB'), size: 6_000 };
 const checked = (handler, description) => ({ description, handler, event: payloads.small.event, size: 10_000 });
 const piped = checked('pipe', '128 B with a `ValidationPipe`');
