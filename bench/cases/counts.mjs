@@ -20,23 +20,23 @@ const batched = { implementation: 'batch', size: 8_000, warmSize: 24_000 };
 
 export default [
   countDelivery('jetstream', 'deliver', bare, {
-    allocatedBytes: 7_800,
-    promises: 16.5,
-    brokerWrites: 0.025,
+    allocatedBytes: 6_100,
+    promises: 15.5,
+    brokerWrites: 0.019,
     pullRequests: 0.005,
   }),
-  countDelivery('jetstream', 'deliver-pipe', piped, { allocatedBytes: 44_000, promises: 47.5, brokerWrites: 0.025 }),
-  countDelivery('stan', 'deliver', bare, { allocatedBytes: 7_100, promises: 16.5, brokerWrites: 0.006 }),
-  countDelivery('stan', 'deliver-16kb', large, { allocatedBytes: 46_000, promises: 16.5, brokerWrites: 0.04 }),
-  countDelivery('stan', 'deliver-pipe', piped, { allocatedBytes: 44_000, promises: 47.5, brokerWrites: 0.006 }),
+  countDelivery('jetstream', 'deliver-pipe', piped, { allocatedBytes: 42_000, promises: 46.5, brokerWrites: 0.025 }),
+  countDelivery('stan', 'deliver', bare, { allocatedBytes: 5_800, promises: 15.5, brokerWrites: 0.006 }),
+  countDelivery('stan', 'deliver-16kb', large, { allocatedBytes: 48_000, promises: 15.5, brokerWrites: 0.04 }),
+  countDelivery('stan', 'deliver-pipe', piped, { allocatedBytes: 42_000, promises: 46.5, brokerWrites: 0.006 }),
   countDelivery('stan', 'deliver-zod', checked('zod', '128 B with zod'), {
-    allocatedBytes: 14_000,
-    promises: 31.5,
+    allocatedBytes: 10_500,
+    promises: 17.5,
     brokerWrites: 0.006,
   }),
   countDelivery('stan', 'deliver-class', checked('class', '128 B with a class'), {
     allocatedBytes: 39_000,
-    promises: 31.5,
+    promises: 30.5,
     brokerWrites: 0.006,
   }),
   countService('jetstream', 'pg', '`pg`', perEvent, {
