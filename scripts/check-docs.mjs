@@ -12,6 +12,9 @@ const scripts = {
 
 const { files } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
+/** It is left out of the package on purpose, and the links to it say that it is in the repository. */
+const earlierReleases = 'contributing/earlier-releases.md';
+
 const pages = [
   'README.md',
   'CONTRIBUTING.md',
@@ -29,7 +32,7 @@ for (const page of pages) {
   for (const [, target, anchor] of text.matchAll(/\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)/g)) {
     const path = target === '' ? page : join(dirname(page), target);
     if (!existsSync(join(root, path))) problems.push(`${page}: link to ${target}, which is not there`);
-    else if (isShipped(page) && !isShipped(path))
+    else if (isShipped(page) && !isShipped(path) && path !== earlierReleases)
       problems.push(`${page}: link to ${target}, which is not in the package`);
     else if (anchor && path.endsWith('.md') && !anchorsOf(path).has(anchor))
       problems.push(`${page}: link to ${target}#${anchor}, and there is no such heading`);

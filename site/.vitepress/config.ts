@@ -103,7 +103,7 @@ const sidebar = [
 /** Written by typedoc before the site is built. */
 const apiPages = join(import.meta.dirname, '../../docs/api/typedoc-sidebar.json');
 
-/** Files outside docs/ are not on the site, so a link to one becomes its text and its path in the package. */
+/** Files outside docs/ are not on the site, so a link to one becomes its text and its path. */
 function replaceLinksToFiles(markdown: MarkdownRenderer): void {
   markdown.core.ruler.push('links-to-files', ({ tokens, env }) => {
     // The API pages are nested more deeply, and link only to each other.
@@ -112,7 +112,7 @@ function replaceLinksToFiles(markdown: MarkdownRenderer): void {
     for (const token of tokens.flatMap(({ children }) => children ?? [])) {
       if (token.type === 'link_open') path = /^\.\.\/\.\.\/([^#]+)/.exec(token.attrGet('href') ?? '')?.[1];
       if (path === undefined || !token.type.startsWith('link_')) continue;
-      token.content = token.type === 'link_close' ? ` (<code>${path}</code> in the package)` : '';
+      token.content = token.type === 'link_close' ? ` (<code>${path}</code>)` : '';
       token.type = 'html_inline';
     }
   });
