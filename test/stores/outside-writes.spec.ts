@@ -144,6 +144,13 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
       expect(await read()).toHaveLength(joins ? 5 : 0);
     });
 
+    it("are refused within a nested transaction, also if that joins the handler's", async () => {
+      const { store, watch, outside, insert, read } = await open();
+      const run = watch(() => store.transaction(() => outside(insert('outside'))));
+      await expect(run).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE' });
+      expect(await read()).toEqual([]);
+    });
+
     it('survive a rollback with allowOutsideWrites()', async () => {
       const { sql, watch, outside, insert, read } = await open();
       const handler = async (tx: unknown) => {
@@ -202,40 +209,58 @@ describe.each(libraries.filter(([name]) => !name.endsWith('without pool')))(
   },
 );
 
-// A monorepo or a bundle may have a pg that cannot be found from this package or from the working directory.
-it.each([
-  ['fromPg()', (ownPg) => new ownPg.Pool({ connectionString: postgres.url }), fromPg],
-  ['fromKnex()', (ownPg) => createKnex(ownPg), fromKnex],
-])("with %s, the other pools of the store's own copy of pg are watched", async (_name, createClient, createAdapter) => {
-  const [ownPg, { table, insert, read }] = [loadCopyOfPg(), await createTable()];
-  const [client, other] = [createClient(ownPg), new ownPg.Pool({ connectionString: postgres.url, max: 1 })];
-  cleanUpAfterTest(() => Promise.all([client.destroy?.() ?? client.end(), other.end()]));
-  const store = new PostgresEventStore(createAdapter(client), { schema: postgres.schema() });
-  const inRoute = AsyncLocalStorage.snapshot();
-  const handler = async () => {
-    const connection = await other.connect();
-    const route = inRoute(() => other.query(insert('route')));
-    connection.release();
-    await route;
-    await other.query(insert('outside'));
+describe('a write through a second pool', () => {
+  const onPool = ({ Pool }) => {
+    const pool = new Pool({ connectionString: postgres.url, max: 1 });
+    cleanUpAfterTest(() => pool.end());
+    return pool;
   };
-  const run = store.transaction((tx) => store.watchWrites(tx, handler, vi.fn()));
-  await expect(run).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE', table });
-  expect(await read()).toEqual(['route']);
+  const onWrapper = (copy) => {
+    const pool = onPool(copy);
+    return { connect: () => pool.connect() };
+  };
+
+  it.each<[string, (bundled, installed) => [unknown, pg.Pool]]>([
+    ['both pools are on a bundled pg', (bundled) => [fromPg(onPool(bundled)), onPool(bundled)]],
+    ['Knex and that pool are on a bundled pg', (bundled) => [fromKnex(createKnex(bundled)), onPool(bundled)]],
+    ['that pool is on another copy of pg', (_bundled, installed) => [fromPg(onPool(pg)), onPool(installed)]],
+    ['fromPg() has only a wrapper', (_bundled, installed) => [fromPg(onWrapper(installed)), onPool(installed)]],
+  ])("is refused, unlike a route's, if %s", async (_name, create) => {
+    const { table, insert, read } = await createTable();
+    const [sql, other] = create(loadCopyOfPg(), loadCopyOfPg('/app/node_modules/orm/node_modules/pg/lib/index.js'));
+    const store = new PostgresEventStore(sql, { schema: postgres.schema() });
+    const inRoute = AsyncLocalStorage.snapshot();
+    const handler = async () => {
+      const connection = await other.connect();
+      const route = inRoute(() => other.query(insert('route')));
+      connection.release();
+      await route;
+      await other.query(insert('outside'));
+    };
+    const run = store.transaction((tx) => store.watchWrites(tx, handler, vi.fn()));
+    await expect(run).rejects.toMatchObject({ code: 'STAN_OUTSIDE_WRITE', table });
+    expect(await read()).toEqual(['route']);
+  });
 });
 
-function loadCopyOfPg(): typeof pg {
+/** Without `installedAs`, the module cache does not list the copy, as in a bundle. */
+function loadCopyOfPg(installedAs?: string): typeof pg {
   const require = createRequire(import.meta.url);
   const loaded = Object.entries(require.cache).filter(([path]) => /node_modules[\\/]pg(-pool)?[\\/]/.test(path));
   for (const [path] of loaded) Reflect.deleteProperty(require.cache, path);
   const copy = require('pg');
+  const module = require.cache[require.resolve('pg')];
   Object.assign(require.cache, Object.fromEntries(loaded));
+  if (installedAs === undefined) return copy;
+  require.cache[installedAs] = module;
+  cleanUpAfterTest(() => Reflect.deleteProperty(require.cache, installedAs));
   return copy;
 }
 
 function createKnex(driver: typeof pg) {
   const db = knex({ client: 'pg', connection: postgres.url, pool: { min: 0, max: 2 } });
   db.client.driver = driver;
+  cleanUpAfterTest(() => db.destroy());
   return db;
 }
 

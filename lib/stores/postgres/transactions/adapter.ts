@@ -50,7 +50,7 @@ export function createAdapter<Tx>(getPool: PoolGetter, sql: StanSql<Tx>): StanSq
 export function readPoolOption(given: unknown, owner: string, findPool: PoolGetter = () => undefined): PoolGetter {
   const warning =
     `${owner} has no option pool, so the store cannot see its connections: a statement that is not awaited may break a ` +
-    'transaction unnoticed, writes outside of it are not refused, a connection may be reused with its transaction open after ' +
+    'transaction unnoticed, a write outside of it may commit, a connection may be reused with its transaction open after ' +
     'query_timeout, and none is kept free for the outbox relay. If the library runs on a pg Pool, pass it as { pool }';
   if (given === undefined)
     return Object.assign(findPool, { getWarning: () => (findPool() === undefined ? warning : undefined) });
