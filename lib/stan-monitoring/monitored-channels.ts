@@ -57,16 +57,9 @@ export function isProbe(row: Subscriptionz): boolean {
 
 /** Groups the rows of a channel by subscription; a queue group has one row per member. */
 export function groupRows(rows: readonly Subscriptionz[]): Map<string, Subscriptionz[]> {
-  const groups = new Map<string, Subscriptionz[]>();
-  for (const row of rows) {
-    const key = JSON.stringify(
-      isSet(row.queue_name) ? [row.queue_name] : [row.client_id, row.durable_name ?? row.ack_inbox],
-    );
-    const members = groups.get(key);
-    if (members === undefined) groups.set(key, [row]);
-    else members.push(row);
-  }
-  return groups;
+  return Map.groupBy(rows, (row) =>
+    JSON.stringify(isSet(row.queue_name) ? [row.queue_name] : [row.client_id, row.durable_name ?? row.ack_inbox]),
+  );
 }
 
 /**

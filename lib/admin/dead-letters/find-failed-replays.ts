@@ -6,19 +6,13 @@ import type { IndexEntry } from './entry-table.js';
  * handler can fail before the marker is stored.
  */
 export function findFailedReplays(entries: readonly IndexEntry[], to: string): Set<IndexEntry> {
-  const sequencesByEvent = new Map<string, number[]>();
-  for (const entry of entries) {
-    const key = toEventKey(entry);
-    const sequences = sequencesByEvent.get(key) ?? [];
-    sequences.push(entry.sequence);
-    sequencesByEvent.set(key, sequences);
-  }
+  const byEvent = Map.groupBy(entries, toEventKey);
   const newestFirst = entries.filter(({ done }) => done?.to === to).sort((a, b) => getStart(b) - getStart(a));
   const failed = new Set<IndexEntry>();
   for (const entry of newestFirst) {
-    const sequences = sequencesByEvent.get(toEventKey(entry)) ?? [];
-    if ((sequences.at(-1) ?? 0) <= getStart(entry)) continue;
-    sequences.pop();
+    const ofEvent = byEvent.get(toEventKey(entry)) ?? [];
+    if ((ofEvent.at(-1)?.sequence ?? 0) <= getStart(entry)) continue;
+    ofEvent.pop();
     failed.add(entry);
   }
   return failed;

@@ -9,13 +9,8 @@ export const otherGroup = 'other';
 
 /** The open entries by group, largest first. Groups beyond the limit are merged into one at the end. */
 export function groupEntries(entries: readonly IndexEntry[]): Map<string, IndexEntry[]> {
-  const all = new Map<string, IndexEntry[]>();
-  for (const entry of entries) {
-    if (entry.done !== undefined) continue;
-    const members = all.get(entry.group);
-    if (members === undefined) all.set(entry.group, [entry]);
-    else members.push(entry);
-  }
+  const open = entries.filter(({ done }) => done === undefined);
+  const all = Map.groupBy(open, ({ group }) => group);
   const sorted = [...all].sort(([, one], [, other]) => other.length - one.length);
   const groups = new Map(sorted.slice(0, maxGroups));
   const rest = sorted.slice(maxGroups).flatMap(([, members]) => members);

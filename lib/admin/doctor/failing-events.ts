@@ -68,14 +68,8 @@ function isExhausted({ deliveries, maxDeliveries = Infinity }: FailingEvent): bo
 type EventGroup = [FailingEvent, ...FailingEvent[]];
 
 function groupByHandler(events: readonly FailingEvent[]): EventGroup[] {
-  const groups = new Map<string, EventGroup>();
-  for (const event of events) {
-    const key = JSON.stringify([event.service, event.pattern ?? event.subject]);
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [event]);
-    else group.push(event);
-  }
-  return [...groups.values()];
+  const groups = Map.groupBy(events, ({ service, subject, pattern }) => JSON.stringify([service, pattern ?? subject]));
+  return [...groups.values()] as EventGroup[];
 }
 
 function toObservation(event: NamedEvent, finding: string, remedy: Remedy): Observation {

@@ -38,7 +38,7 @@ export class PauseReader {
     for (const { name, group, subject, control } of readers) {
       const { paused = [], isHeld = false } = lists.get(control) ?? {};
       const pause = findGroupPause(activePauses(paused), subject, group);
-      if (pause !== undefined) byGroup.set(name, [...(byGroup.get(name) ?? []), { ...pause, isHeld }]);
+      if (pause !== undefined) byGroup.getOrInsert(name, []).push({ ...pause, isHeld });
     }
     return byGroup;
   }

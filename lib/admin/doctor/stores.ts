@@ -128,15 +128,9 @@ type Entity = NonNullable<Snapshot['parked']>[number];
 
 /** The oldest entity of each service and stream, with a remark about the others. */
 function oldestPerStream(entities: readonly Entity[]): [Entity, string][] {
-  const groups = new Map<string, { readonly oldest: Entity; others: number }>();
-  for (const entity of entities) {
-    const key = JSON.stringify([entity.consumer, entity.stream]);
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, { oldest: entity, others: 0 });
-    else group.others += 1;
-  }
-  return [...groups.values()].map(({ oldest, others }) => [
-    oldest,
-    others === 0 ? '' : `; the same for at least ${formatCount(others, 'other key')}`,
+  const groups = Map.groupBy(entities, ({ consumer, stream }) => JSON.stringify([consumer, stream]));
+  return [...groups.values()].map(([oldest, ...others]) => [
+    oldest as Entity,
+    others.length === 0 ? '' : `; the same for at least ${formatCount(others.length, 'other key')}`,
   ]);
 }

@@ -28,10 +28,10 @@ export class ServiceDirectory {
   ) {
     const claims = all.filter((claim) => !isRetired(claim));
     for (const claim of claims.toSorted((one, other) => getRank(one) - getRank(other))) {
-      const bySubject = this.byGroup.get(claim.group) ?? new Map<string, Claim[]>();
-      const known = bySubject.get(claim.subject) ?? [];
+      const bySubject = this.byGroup.getOrInsert(claim.group, new Map());
+      const known = bySubject.getOrInsert(claim.subject, []);
       const isRival = known.every((other) => other.source === claim.source && other.service !== claim.service);
-      this.byGroup.set(claim.group, bySubject.set(claim.subject, isRival ? [...known, claim] : known));
+      if (isRival) known.push(claim);
     }
     this.claims = [...this.byGroup.values()].flatMap((bySubject) => [...bySubject.values()].flat());
     this.services = new Set([...services, ...claims.map(({ service }) => service)]);

@@ -78,12 +78,8 @@ function describeClient(client: Client, withSubscriptions: boolean): object {
 /** A map first: a channel may be called `constructor` or `__proto__`. */
 function byChannel(client: Client): Record<string, object[]> {
   const channels = new Map<string, object[]>();
-  for (const subscription of client.subscriptions) {
-    const { channel } = subscription;
-    const listed = channels.get(channel);
-    if (listed !== undefined) listed.push(subscriptionz(subscription));
-    else channels.set(channel, [subscriptionz(subscription)]);
-  }
+  for (const subscription of client.subscriptions)
+    channels.getOrInsert(subscription.channel, []).push(subscriptionz(subscription));
   return Object.fromEntries(channels);
 }
 

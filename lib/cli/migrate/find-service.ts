@@ -44,13 +44,7 @@ export async function findService(
   return {
     selection: { ...selection, includes },
     controls,
-    byControl: <Durable extends DurableIdentity>(durables: readonly Durable[]) => {
-      const groups = new Map<string, Durable[]>();
-      for (const durable of durables) {
-        const subject = directory.getControl(getServiceName(durable), durable.channel);
-        groups.set(subject, [...(groups.get(subject) ?? []), durable]);
-      }
-      return groups;
-    },
+    byControl: (durables) =>
+      Map.groupBy(durables, (durable) => directory.getControl(getServiceName(durable), durable.channel)),
   };
 }

@@ -67,13 +67,8 @@ function positionsByChannel(services: readonly Service[]): Map<string, ChannelSe
   const found = new Map<string, ChannelService[]>();
   for (const service of services) {
     const [name, isMoved] = [formatServiceName(service), getLocation(service) === 'moved'];
-    const own = new Map<string, ChannelService>();
-    for (const position of service.positions) {
-      const there = own.get(position.channel);
-      if (there === undefined) own.set(position.channel, { name, isMoved, positions: [position] });
-      else there.positions.push(position);
-    }
-    for (const [channel, there] of own) found.set(channel, [...(found.get(channel) ?? []), there]);
+    for (const [channel, positions] of Map.groupBy(service.positions, (position) => position.channel))
+      found.getOrInsert(channel, []).push({ name, isMoved, positions });
   }
   return found;
 }

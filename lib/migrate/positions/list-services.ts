@@ -57,14 +57,9 @@ function listReaders({ name, subscriptions = [] }: Channelz): Reader[] {
 
 /** Groups durables by queue group, or by durable name and client id. */
 function toServices(positions: readonly DurablePosition[]): Service[] {
-  const services = new Map<string, DurablePosition[]>();
-  for (const position of positions) {
-    const { queueGroup, durableName, clientId } = position;
-    const key = JSON.stringify(queueGroup === undefined ? [durableName, clientId] : [queueGroup]);
-    const known = services.get(key);
-    if (known === undefined) services.set(key, [position]);
-    else known.push(position);
-  }
+  const services = Map.groupBy(positions, ({ queueGroup, durableName, clientId }) =>
+    JSON.stringify(queueGroup === undefined ? [durableName, clientId] : [queueGroup]),
+  );
   return [...services.values()].flatMap((all) => {
     const [first] = all;
     if (first === undefined) return [];

@@ -204,7 +204,7 @@ function listMethods(prototype: object): Method[] {
   for (const current of getPrototypeChain(prototype)) {
     for (const [key, { value }] of Object.entries(Object.getOwnPropertyDescriptors(current))) {
       if (typeof value !== 'function' || key === 'constructor') continue;
-      byKey.set(key, [...(byKey.get(key) ?? []), value as object]);
+      byKey.getOrInsert(key, []).push(value as object);
     }
   }
   return [...byKey].map(([key, [method, ...overridden]]) => ({ key, method: method as object, overridden }));

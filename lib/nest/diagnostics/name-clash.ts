@@ -64,8 +64,7 @@ function byGroup(handlers: readonly SubscribableHandler[]): GroupHandlers {
   for (const { subject, name, options } of handlers) {
     const label = describeGroup(options);
     if (label === undefined) continue;
-    const group = groups.get(label) ?? new Map<string, string>();
-    groups.set(label, group.set(subject, name));
+    groups.getOrInsert(label, new Map()).set(subject, name);
   }
   return groups;
 }

@@ -224,9 +224,7 @@ export function toReplayGroups(handlers: readonly SubscribableHandler[]): Replay
     if (subject === undefined) continue;
     for (const service of new Set([handler.service, handler.podName ?? handler.service])) {
       const key = JSON.stringify([subject, service]);
-      const group = groups.get(key) ?? { deadLetterSubject: subject, service, handlers: [] };
-      group.handlers.push(handler);
-      groups.set(key, group);
+      groups.getOrInsert(key, { deadLetterSubject: subject, service, handlers: [] }).handlers.push(handler);
     }
   }
   return [...groups.values()];

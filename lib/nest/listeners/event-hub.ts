@@ -17,8 +17,7 @@ export class EventHub {
   constructor(private readonly onListenerError: (error: unknown) => void) {}
 
   on(type: string, listener: Listener): void {
-    const listeners = this.listeners.get(type) ?? new Set();
-    this.listeners.set(type, listeners.add(listener));
+    this.listeners.getOrInsert(type, new Set()).add(listener);
   }
 
   off(type: string, listener: Listener): void {
