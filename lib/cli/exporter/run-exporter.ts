@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -187,9 +188,8 @@ async function listen(
         else send(response, 500, { error: reason });
       });
   });
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', (error) => reject(new CommandError(`cannot listen on ${host}:${port}: ${error.message}`)));
-    server.listen(port, host, resolve);
+  await once(server.listen(port, host), 'listening').catch((error: unknown) => {
+    throw new CommandError(`cannot listen on ${host}:${port}: ${(error as Error).message}`);
   });
   return server;
 }
