@@ -17,7 +17,7 @@ import { CommandError, printLine, printMessage, UsageError } from './shared/cli-
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags } from './shared/connection.js';
 import { openDatabase } from './shared/database.js';
-import { createProgram, onRun, runProgram } from './shared/program.js';
+import { createProgram, onRun, repeatable, runProgram, schemaFlag } from './shared/program.js';
 
 interface DashboardFlags extends ConnectionFlags {
   readonly listen: string;
@@ -49,9 +49,9 @@ export function runDashboard(argv: readonly string[], io: CliIo): Promise<number
     .option(
       '--database <url>',
       'a Postgres or MongoDB event store, for outbox and parked events (repeatable)',
-      (url, urls?: string[]) => [...(urls ?? []), parseText(url)],
+      repeatable(parseText),
     )
-    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan');
+    .option(...schemaFlag);
   onRun(program, (flags: DashboardFlags) => serve(flags, io));
   return runProgram(program, argv, io);
 }

@@ -9,7 +9,7 @@ import { askToConfirm, printMessage, UsageError } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags, typedFlags } from './shared/connection.js';
 import { printTable } from './shared/output.js';
-import { createProgram, onRun, runProgram, toHandledSubject } from './shared/program.js';
+import { createProgram, onRun, repeatable, runProgram, toHandledSubject } from './shared/program.js';
 
 interface ForgetOptions extends ConnectionFlags {
   readonly channel?: string;
@@ -37,16 +37,12 @@ export function runForget(argv: readonly string[], io: CliIo): Promise<number> {
       parseText,
     )
     .option('--schema <name>', "the event store's schema, or the prefix of its collections", parseText, 'nestjs_stan')
-    .option('--consumer <name>', 'also delete the ids of this inbox.consumer; may be repeated', collectConsumer)
+    .option('--consumer <name>', 'also delete the ids of this inbox.consumer; may be repeated', repeatable(parseText))
     .option('--yes', 'do not ask for confirmation');
   onRun(program, (service: string, options: ForgetOptions, command: typeof program) =>
     forget(service, options, typedFlags(command), io),
   );
   return runProgram(program, argv, io);
-}
-
-function collectConsumer(text: string, previous: readonly string[] | undefined): string[] {
-  return [...(previous ?? []), parseText(text)];
 }
 
 async function forget(service: string, options: ForgetOptions, flags: readonly string[], io: CliIo): Promise<void> {

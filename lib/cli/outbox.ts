@@ -13,7 +13,7 @@ import { acceptConnectionFlags } from './shared/connection.js';
 import { describeMissingOutbox, withStores } from './shared/database.js';
 import type { DatabaseFlags } from './shared/database.js';
 import { printJson, printTable } from './shared/output.js';
-import { createProgram, onRun, runProgram, toSequence, toSubject } from './shared/program.js';
+import { createProgram, onRun, runProgram, schemaFlag, toSequence, toSubject } from './shared/program.js';
 
 type OutboxFlags = DatabaseFlags & OutboxRequest;
 
@@ -73,7 +73,7 @@ export function runOutbox(argv: readonly string[], io: CliIo): Promise<number> {
 function addFlags(command: Command): Command {
   return acceptConnectionFlags(command)
     .requiredOption('--database <url>', 'the Postgres or MongoDB database of the event store', parseText)
-    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
+    .option(...schemaFlag)
     .option('--service <name>', 'only events of this service', parseText)
     .option('--subject <subject>', 'only events of this subject', toSubject);
 }

@@ -2,7 +2,7 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import type { CliIo } from '../shared/cli-io.js';
 import { addConnectionFlags } from '../shared/connection.js';
-import { createProgram, onRun, runProgram, toSequence, toSubject } from '../shared/program.js';
+import { createProgram, onRun, repeatable, runProgram, toSequence, toSubject } from '../shared/program.js';
 import type { AddOptions, ListOptions, ReplayOptions, SettleOptions, ShowOptions } from './dead-letters-actions.js';
 import {
   addDeadLetters,
@@ -73,17 +73,12 @@ function withConnection(command: Command, io: CliIo): Command {
 
 function withSelection(command: Command): Command {
   return command
-    .argument('[sequence...]', 'their sequences in the list', collectSequence)
+    .argument('[sequence...]', 'their sequences in the list', repeatable(toSequence))
     .option('--all', 'all open entries')
     .option('--from <sequence>', 'open entries from this sequence on', toSequence)
     .option('--to <sequence>', 'open entries up to this sequence', toSequence)
     .option('--again', 'include entries that were already replayed or dropped')
     .option('--dry-run', 'print what would be done, without doing it');
-}
-
-/** Commander calls the parser of a variadic argument once per value, with the previous result. */
-function collectSequence(text: string, previous: number[] | undefined): number[] {
-  return [...(previous ?? []), toSequence(text)];
 }
 
 function collectSequences(text: string, previous: number[] | undefined): number[] {

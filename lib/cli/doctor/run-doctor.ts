@@ -3,7 +3,7 @@ import type { CliIo } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, typedFlags } from '../shared/connection.js';
 import { printJson, printJsonLine } from '../shared/output.js';
-import { exitCodes, createProgram, onRun, runProgram, toInterval } from '../shared/program.js';
+import { createProgram, exitCodes, onRun, runProgram, schemaFlag, toInterval } from '../shared/program.js';
 import { watch } from '../shared/watch.js';
 import { Option } from 'commander';
 import type { Finding, StanAdmin } from '../../admin/index.js';
@@ -32,7 +32,7 @@ export function runDoctor(argv: readonly string[], io: CliIo): Promise<number> {
       'also check the outbox and parked events in this Postgres or MongoDB database',
       parseText,
     )
-    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
+    .option(...schemaFlag)
     .option('--watch <duration>', 'repeat at this interval, such as 30s', toInterval)
     .option('--json', 'print JSON; with --watch, one line per refresh')
     .addOption(

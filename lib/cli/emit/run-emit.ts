@@ -8,7 +8,7 @@ import { interruptedBy, InterruptedError, printMessage, toMessage, UsageError } 
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, withChannels } from '../shared/connection.js';
 import { printJson } from '../shared/output.js';
-import { createProgram, exitCodes, onRun, runProgram, toSubject } from '../shared/program.js';
+import { createProgram, exitCodes, onRun, repeatable, runProgram, toSubject } from '../shared/program.js';
 import { parsePayloads } from './parse-payloads.js';
 import { publishPayloads } from './publish-payloads.js';
 import type { EmitResult } from './publish-payloads.js';
@@ -25,14 +25,13 @@ interface EmitOptions extends ConnectionFlags {
 /** Runs `nestjs-stan emit`: publishes one event, or one for each line of the input. */
 export function runEmit(argv: readonly string[], io: CliIo): Promise<number> {
   const description = 'Publishes one JSON value as an event, or one event for each line of JSON Lines.';
-  const collect = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];
   const program = addConnectionFlags(createProgram('emit', description, io), io)
     .argument('<subject>', 'the subject to publish to', toSubject)
     .argument('[json]', 'the payload (default: read standard input)')
     .option('--file <path>', 'read the payloads from this file')
     .option('--id <id>', 'the event id, for a single event')
     .option('--key <key>', 'the key of every event')
-    .option('--header <name=value>', 'a header of every event; can be repeated', collect)
+    .option('--header <name=value>', 'a header of every event; can be repeated', repeatable(String))
     .option('--json', 'print the result as JSON');
   onRun(program, async (subject: string, argument: string | undefined, options: EmitOptions) => {
     const { id, key, header = [], timeout: timeoutMs } = options;

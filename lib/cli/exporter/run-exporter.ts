@@ -14,7 +14,7 @@ import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, isJetStream, createMonitoring, withChannels } from '../shared/connection.js';
 import type { DatabaseFlags } from '../shared/database.js';
-import { createProgram, onRun, runProgram } from '../shared/program.js';
+import { createProgram, onRun, runProgram, schemaFlag } from '../shared/program.js';
 import { DoctorPoll } from './doctor-poll.js';
 import { MetricsPage } from './metrics-page.js';
 
@@ -31,7 +31,7 @@ export function runExporter(argv: readonly string[], io: CliIo): Promise<number>
       'also check the outbox and parked events in this Postgres or MongoDB database',
       parseText,
     )
-    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan');
+    .option(...schemaFlag);
   onRun(program, async ({ clientId, ...flags }: ExporterFlags) => {
     const address = parseAddress(flags.listen);
     return withChannels(

@@ -9,7 +9,17 @@ import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags } from '../shared/connection.js';
 import { printJson } from '../shared/output.js';
-import { exitCodes, createProgram, onRun, runProgram, toDuration, toSequence, toSubject } from '../shared/program.js';
+import {
+  createProgram,
+  exitCodes,
+  onRun,
+  repeatable,
+  runProgram,
+  schemaFlag,
+  toDuration,
+  toSequence,
+  toSubject,
+} from '../shared/program.js';
 import { printMatches, toMatchesJson } from './print-matches.js';
 
 interface FindOptions extends ConnectionFlags {
@@ -31,10 +41,7 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
     createProgram('find', 'Finds events and shows their state at each service.', io),
     io,
   )
-    .argument('[subjects...]', 'the subjects to search (default: all)', (text, all?: string[]) => [
-      ...(all ?? []),
-      toSubject(text),
-    ])
+    .argument('[subjects...]', 'the subjects to search (default: all)', repeatable(toSubject))
     .option('--id <id>', 'the event id, or the field "id" of the payload')
     .option('--key <key>', 'the key that the event was published with')
     .option('--sequence <number>', 'the sequence of the event; needs exactly one subject', toSequence)
@@ -42,7 +49,7 @@ export function runFind(argv: readonly string[], io: CliIo): Promise<number> {
     .option('--since <duration>', 'search only this recent period, such as 1h', toDuration)
     .option('--dead-letters <subject>', 'the dead-letter subject to check (default: all)')
     .option('--database <url>', 'also show the records of the event store in this Postgres or MongoDB', parseText)
-    .option('--schema <name>', 'the schema of its tables, or the prefix of its collections', parseText, 'nestjs_stan')
+    .option(...schemaFlag)
     .option('--entity <key,version>', 'the payload fields that hold the entity key and version', 'id,version')
     .option('--json', 'print JSON');
   onRun(program, (subjects: string[], options: FindOptions) => {

@@ -7,7 +7,7 @@ import type { CliIo } from '../shared/cli-io.js';
 import { CommandError, interruptedBy, isUserFacing, printLine, printMessage, toMessage } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags } from '../shared/connection.js';
-import { createProgram, onRun, runProgram, toHandledSubject, toSequence } from '../shared/program.js';
+import { createProgram, onRun, repeatable, runProgram, toHandledSubject, toSequence } from '../shared/program.js';
 import { listRetries } from './list-retries.js';
 
 interface RetryFlags extends ConnectionFlags {
@@ -24,12 +24,9 @@ export function runRetries(argv: readonly string[], io: CliIo): Promise<number> 
   const program = createProgram('retries', 'Lists failed events that wait for a retry, or ends their wait.', io);
   const addCommand = (name: string, description: string): Command =>
     addConnectionFlags(program.command(name).description(description), io)
-      .argument('[sequences...]', 'only these events', (text, all?: number[]) => [...(all ?? []), toSequence(text)])
+      .argument('[sequences...]', 'only these events', repeatable(toSequence))
       .option('--subject <subject>', 'only events of this subject', toHandledSubject)
-      .option('--key <key>', 'only events with this perKey key (repeatable)', (text, all?: string[]) => [
-        ...(all ?? []),
-        text,
-      ]);
+      .option('--key <key>', 'only events with this perKey key (repeatable)', repeatable(String));
 
   const list = addCommand('list', 'list the failed events, each with its last error')
     .option('--service <name>', 'only this service or group')

@@ -5,6 +5,7 @@ import { printableLines } from '../../core/errors/printable.js';
 import { redactSecrets } from '../../core/errors/redact.js';
 import { maxDurationMs, maxTimerMs } from '../../core/options/bounds.js';
 import { parseDuration } from '../../core/options/durations.js';
+import { parseText } from '../../core/options/parse-settings.js';
 import { assertSubject, handledSubjectProblem } from '../../core/options/subscription.js';
 import type { CliIo } from './cli-io.js';
 import { isUserFacing, printMessage, toMessage, UsageError } from './cli-io.js';
@@ -151,3 +152,18 @@ export function toSubject(text: string): string {
   }
   return text;
 }
+
+/** Makes the parser of a flag that can be repeated, or of a variadic argument. Commander passes it the earlier values. */
+export function repeatable<Value>(
+  parse: (text: string) => Value,
+): (text: string, earlier?: readonly Value[]) => Value[] {
+  return (text, earlier = []) => [...earlier, parse(text)];
+}
+
+/** For `command.option()`, after `--database`. */
+export const schemaFlag = [
+  '--schema <name>',
+  'the schema of its tables, or the prefix of its collections',
+  parseText,
+  'nestjs_stan',
+] as const;
