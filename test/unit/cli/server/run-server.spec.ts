@@ -33,7 +33,7 @@ const fakeIo = () => {
 async function start(line: string) {
   const io = fakeIo();
   const stop = latch<string>();
-  const code = runServer(line.split(' '), io, () => stop.promise);
+  const code = runServer(line.split(' '), { ...io, untilStopped: () => stop.promise });
   await eventually(() => io.stdout.text.includes('Ready.'), { what: 'the banner' });
   const url = /http:\S+/.exec(io.stdout.text)?.[0] ?? '';
   return { io, url, stop: () => (stop.open('SIGTERM'), code) };
@@ -86,7 +86,7 @@ describe('nestjs-stan server', () => {
     await eventually(() => other.listening);
     const io = fakeIo();
     const { port } = other.address() as AddressInfo;
-    expect(await runServer(['-p', String(port)], io, () => latch<string>().promise)).toBe(1);
+    expect(await runServer(['-p', String(port)], { ...io, untilStopped: () => latch<string>().promise })).toBe(1);
     expect(io.stderr.text).toContain(`cannot listen on 127.0.0.1:${port}`);
     expect(io.stdout.text).toBe('');
   });
