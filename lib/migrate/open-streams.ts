@@ -16,7 +16,7 @@ import { findForwarder, readChannels } from './endpoints/channel-state.js';
 import type { CopiedStream } from './endpoints/copied-stream.js';
 import { readLastSequenceAfterFence } from './endpoints/fence.js';
 import { findCopiedStream, metadataNames, updateCopiedStream, widenWindow } from './endpoints/copied-stream.js';
-import { findLiveClients } from './endpoints/live-clients.js';
+import { filterLiveClientIds } from './endpoints/live-clients.js';
 import { MigrationError } from './endpoints/migration.error.js';
 import { getClosedStreamConfig, getPrivateSubjects } from './endpoints/private-subjects.js';
 import { assertSameEvents, findMismatch, selectUnconfirmed } from './endpoints/same-events.js';
@@ -122,13 +122,7 @@ async function assertServicesMoved(
 /** A non-durable subscriber tracks its own position, which becomes meaningless once the sequences diverge. */
 async function assertNoLiveReaders(stan: StanEndpoint, readers: readonly Reader[]): Promise<void> {
   const ids = [...new Set(readers.map(({ clientId }) => clientId))];
-  const clients = await Promise.all(ids.map((clientId) => stan.monitoring.clientz(clientId)));
-  const liveClientIds = new Set(
-    await findLiveClients(
-      stan,
-      clients.filter((client) => client !== undefined),
-    ),
-  );
+  const liveClientIds = new Set(await filterLiveClientIds(stan, ids));
   const left = readers.filter(({ clientId }) => liveClientIds.has(clientId));
   if (left.length === 0) return;
   const names = listed(left.map(({ clientId, channel }) => `${clientId} (${channel})`));

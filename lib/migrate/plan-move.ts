@@ -4,11 +4,12 @@ import type { ChannelLimits } from '../stan-monitoring/index.js';
 import { ownedError } from './copy/closed-stream.js';
 import type { ChannelState } from './endpoints/channel-state.js';
 import { readChannels } from './endpoints/channel-state.js';
-import type { JetStreamEndpoint, Endpoints, StanEndpoint } from './endpoints/endpoints.js';
+import type { JetStreamEndpoint, Endpoints } from './endpoints/endpoints.js';
 import type { MigrationError } from './endpoints/migration.error.js';
 import { getMaxPayload } from './endpoints/native-client.js';
+import { withProbeSession } from './endpoints/probe-session.js';
 import { findMismatch, markDiverged } from './endpoints/same-events.js';
-import { isOwnClient, createProbeClientId } from './endpoints/tool-names.js';
+import { isOwnClient } from './endpoints/tool-names.js';
 import { inFlightWarnings } from './positions/in-flight-warnings.js';
 import { listServices, readSubscriptions } from './positions/list-services.js';
 import { toConsumerRef } from './positions/moved-consumer.js';
@@ -66,7 +67,7 @@ async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<Mov
   const store = await endpoints.stan.monitoring.storez();
   const events = channels.reduce((sum, { behind }) => sum + behind, 0);
   const consumers = services.flatMap(({ positions }) => positions.map(toConsumerRef));
-  const maxPayload = await readMaxPayload(endpoints.stan);
+  const maxPayload = await withProbeSession(endpoints.stan, getMaxPayload);
   const failures = await runPreflight(endpoints.jetstream, allSteps, { channels, consumers, replicas, maxBytes });
   return {
     channels,
@@ -85,13 +86,6 @@ async function buildPlan(endpoints: Endpoints, streams: NewStreams): Promise<Mov
     canCopy: failures.every(({ step }) => step !== 'copy'),
     seconds: Math.ceil(Math.max(events / eventsPerSecond, bytesBehind(channels) / bytesPerSecond)),
   };
-}
-
-async function readMaxPayload(stan: StanEndpoint): Promise<number> {
-  const session = await stan.open(createProbeClientId());
-  const maxPayload = getMaxPayload(session);
-  await session.close();
-  return maxPayload;
 }
 
 function payloadWarnings(onStan: number, { connection }: JetStreamEndpoint): string[] {

@@ -1,8 +1,8 @@
 import type { Driver } from '../../core/driver/driver.js';
-import { getNativeClient } from './native-client.js';
+import { getNativeClient, requestOne } from './native-client.js';
 import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { StanEndpoint } from './endpoints.js';
-import { createProbeClientId } from './tool-names.js';
+import { withProbeSession } from './probe-session.js';
 
 /** Why the copier is stalled on a channel. */
 export interface ChannelProblem {
@@ -48,15 +48,9 @@ export function serveProblems(driver: Driver, clusterId: string, problems: () =>
 
 /** Requests the copier's problems; `undefined` if no copier replies. */
 export async function requestProblems(stan: StanEndpoint): Promise<readonly ChannelProblem[] | undefined> {
-  const session = await stan.open(createProbeClientId());
-  try {
-    const { nc } = getNativeClient(session);
-    const reply = await new Promise<unknown>((resolve) => {
-      nc.requestOne(getStatusSubject(stan.clusterId), '', {}, replyTimeoutMs, resolve);
-    });
-    if (typeof reply !== 'string') return undefined;
-    return JSON.parse(Buffer.from(reply, 'latin1').toString()) as ChannelProblem[];
-  } finally {
-    await session.close();
-  }
+  const reply = await withProbeSession(stan, (session) =>
+    requestOne(session, getStatusSubject(stan.clusterId), replyTimeoutMs),
+  );
+  if (typeof reply !== 'string') return undefined;
+  return JSON.parse(Buffer.from(reply, 'latin1').toString()) as ChannelProblem[];
 }

@@ -15,3 +15,8 @@ export const getMaxPayload = (session: Driver): number => getNativeClient(sessio
 /** The underlying NATS connection, for requests outside the STAN protocol. */
 export const getNativeClient = (session: Driver): { readonly nc: NativeConnection } =>
   session.native() as { readonly nc: NativeConnection };
+
+/** Sends an empty request. Resolves with the reply, or with an error if there is none. */
+export function requestOne(session: Driver, subject: string, timeoutMs: number): Promise<unknown> {
+  return new Promise((resolve) => getNativeClient(session).nc.requestOne(subject, '', {}, timeoutMs, resolve));
+}

@@ -1,5 +1,5 @@
 import { listed } from '../../core/errors/describe.js';
-import { findLiveClients } from '../endpoints/live-clients.js';
+import { filterLiveClientIds } from '../endpoints/live-clients.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import type { StanEndpoint } from '../endpoints/endpoints.js';
 import type { StanDurable } from './stan-durable.js';
@@ -13,12 +13,7 @@ export async function assertNoLiveMembers(
   durables: readonly Pick<StanDurable, 'members'>[],
 ): Promise<void> {
   const members = [...new Set(durables.flatMap((durable) => durable.members))];
-  if (members.length === 0) return;
-  const clients = await Promise.all(members.map((clientId) => stan.monitoring.clientz(clientId)));
-  const liveClientIds = await findLiveClients(
-    stan,
-    clients.filter((client) => client !== undefined),
-  );
+  const liveClientIds = await filterLiveClientIds(stan, members);
   if (liveClientIds.length > 0)
     throw new MigrationError('service-runs', `the service is still running: stop ${listed(liveClientIds)} first`, {
       next: 'migrate status',
