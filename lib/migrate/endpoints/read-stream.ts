@@ -30,7 +30,7 @@ export async function* readStream(
   { name: stream, channel }: CopiedStream,
   start: Start & { readonly headers_only?: boolean },
 ): AsyncGenerator<readonly StreamEvent[]> {
-  const { api } = jetstream;
+  const { api, connection } = jetstream;
   const { name: consumer } = await jetstream.request<{ readonly name: string }>(`CONSUMER.CREATE.${stream}`, {
     stream_name: stream,
     config: {
@@ -42,37 +42,43 @@ export async function* readStream(
     },
   });
   try {
-    yield* readBatches(jetstream, stream, consumer);
+    for (;;) {
+      const request = { batch: batchSize, max_bytes: bytesPerRequest(connection) };
+      const batch: StreamEvent[] = [];
+      for await (const [sequence, { data, headers }] of pullAvailable(
+        jetstream,
+        { stream, consumer },
+        request,
+        replyTimeoutMs,
+      ))
+        batch.push({ sequence, id: headers?.get(messageIdName) ?? '', data, headers });
+      if (batch.length === 0) return;
+      yield batch;
+    }
   } finally {
     // If the connection is lost, the server removes the consumer after `inactive_threshold`.
     await api.deleteConsumer(stream, consumer).catch(() => undefined);
   }
 }
 
-async function* readBatches(
+/** Pulls up to `batch` events that a consumer has now, each with its stream sequence. */
+export async function* pullAvailable(
   { api, connection }: JetStreamEndpoint,
-  stream: string,
-  consumer: string,
-): AsyncGenerator<readonly StreamEvent[]> {
-  const next = api.nextSubject(stream, consumer);
-  const request = JSON.stringify({ batch: batchSize, max_bytes: bytesPerRequest(connection), no_wait: true });
-  for (;;) {
-    const replies = await connection.requestMany(next, request, {
-      strategy: 'count',
-      maxMessages: batchSize,
-      maxWait: replyTimeoutMs,
-      noMux: true,
-    });
-    const ackSubject = new AckSubject();
-    const batch: StreamEvent[] = [];
-    for await (const { reply = '', data, headers } of replies) {
-      const bytes = Buffer.from(reply);
-      // A status message ends the batch.
-      if (!ackSubject.read(bytes, 0, bytes.length)) break;
-      batch.push({ sequence: ackSubject.sequence, id: headers?.get(messageIdName) ?? '', data, headers });
-    }
-    if (batch.length === 0) return;
-    yield batch;
+  { stream, consumer }: { readonly stream: string; readonly consumer: string },
+  request: { readonly batch: number; readonly max_bytes?: number; readonly group?: string },
+  timeoutMs: number,
+): AsyncGenerator<[sequence: number, message: NatsMessage]> {
+  const messages = await connection.requestMany(
+    api.nextSubject(stream, consumer),
+    JSON.stringify({ ...request, no_wait: true }),
+    { strategy: 'count', maxMessages: request.batch, maxWait: timeoutMs, noMux: true },
+  );
+  const ackSubject = new AckSubject();
+  for await (const message of messages) {
+    const bytes = Buffer.from(message.reply ?? '');
+    // A status message ends the batch.
+    if (!ackSubject.read(bytes, 0, bytes.length)) return;
+    yield [ackSubject.sequence, message];
   }
 }
 

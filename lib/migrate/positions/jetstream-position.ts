@@ -2,9 +2,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { systemClock } from '../../core/util/clock.js';
 import { findAckFloor } from '../../drivers/jetstream/ack-floor.js';
 import { expireAckWait, shortAckWaitTakesMs } from '../../drivers/jetstream/reading/jetstream-consumer.js';
-import { AckSubject } from '../../drivers/jetstream/reading/jetstream-message.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import { MigrationError } from '../endpoints/migration.error.js';
+import { pullAvailable } from '../endpoints/read-stream.js';
 import { findConsumer, createClosedConsumer, setStage, moverGroup } from './moved-consumer.js';
 import type { ConsumerRef, FoundConsumer, MovedConsumer, MoveRecord } from './moved-consumer.js';
 import { describeDurable } from './stan-durable.js';
@@ -220,30 +220,16 @@ interface PulledEvent {
 
 /** Pulls up to `count` available events and returns how many arrived. */
 async function pull(
-  { api, connection }: JetStreamEndpoint,
-  { stream, consumer }: ConsumerRef,
+  jetstream: JetStreamEndpoint,
+  ref: ConsumerRef,
   count: number,
   onEvent: (event: PulledEvent) => void,
 ): Promise<number> {
-  const subject = api.nextSubject(stream, consumer);
-  const events = await connection.requestMany(
-    subject,
-    JSON.stringify({ batch: count, no_wait: true, group: moverGroup }),
-    {
-      strategy: 'count',
-      maxMessages: count,
-      maxWait: replyTimeoutMs,
-      noMux: true,
-    },
-  );
-  const ackSubject = new AckSubject();
+  const request = { batch: count, group: moverGroup };
   let receivedCount = 0;
-  for await (const { reply = '' } of events) {
-    const bytes = Buffer.from(reply);
-    // A status message ends the batch.
-    if (!ackSubject.read(bytes, 0, bytes.length)) break;
+  for await (const [sequence, { reply = '' }] of pullAvailable(jetstream, ref, request, replyTimeoutMs)) {
     receivedCount += 1;
-    onEvent({ sequence: ackSubject.sequence, reply });
+    onEvent({ sequence, reply });
   }
   return receivedCount;
 }
