@@ -4,7 +4,7 @@ import { JetStreamApiError } from '../drivers/jetstream/connection/jetstream-api
 import { nearestName } from '../core/errors/nearest-name.js';
 import { formatShellOption } from '../core/errors/shell-command.js';
 import { joinStream, ownedError, assertOwnStream } from './copy/closed-stream.js';
-import { getMoveCommand } from './positions/service.js';
+import { formatServiceName, getMoveCommand } from './positions/service.js';
 import type { DurablePosition, Reader } from './positions/service.js';
 import { listServices } from './positions/list-services.js';
 import { assertNoLiveMembers } from './positions/live-members.js';
@@ -113,7 +113,7 @@ async function assertServicesMoved(
       ),
     );
   }
-  const names = left.map(({ name, clientId }) => (clientId === undefined ? name : `${name} of ${clientId}`));
+  const names = left.map(formatServiceName);
   throw new MigrationError('too-early', `these services have not moved yet: ${listed(names)}`, {
     next: getMoveCommand(first),
   });

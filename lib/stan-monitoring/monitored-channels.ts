@@ -96,7 +96,8 @@ function computeLag(channel: Channelz, rows: readonly Subscriptionz[]): Subscrip
   };
 }
 
-function getIdentity([row]: readonly Subscriptionz[]): Pick<
+/** The queue group and durable name of a subscription's rows, or its client id if it has no group. */
+export function getIdentity([row]: readonly Subscriptionz[]): Pick<
   SubscriptionDetails,
   'queueGroup' | 'durableName' | 'clientId'
 > {

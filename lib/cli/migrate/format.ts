@@ -1,8 +1,14 @@
 import type { Service } from '../../migrate/positions/service.js';
 import type { NextSteps } from './next-steps.js';
 
-export function formatServiceName({ name, clientId }: Pick<Service, 'name' | 'clientId'>): string {
-  return clientId === undefined ? name : `${name} of ${clientId}`;
+/** A service in the `--json` output of `plan` and `status`. */
+export function toServiceJson(service: Service): object {
+  return {
+    service: service.name,
+    clientId: service.clientId ?? null,
+    place: getLocation(service),
+    running: listMembers(service),
+  };
 }
 
 export function listMembers({ positions }: Service): string[] {

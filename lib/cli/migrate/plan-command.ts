@@ -3,12 +3,13 @@ import type { ChannelState } from '../../migrate/endpoints/channel-state.js';
 import { eventsPerSecond, planMove } from '../../migrate/plan-move.js';
 import type { MovePlan } from '../../migrate/plan-move.js';
 import type { DurablePosition, Service } from '../../migrate/positions/service.js';
+import { formatServiceName } from '../../migrate/positions/service.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
-import { closedChannelsNotice, listMembers, formatServiceName, getLocation } from './format.js';
+import { closedChannelsNotice, getLocation, toServiceJson } from './format.js';
 import type { NextSteps } from './next-steps.js';
 import { suggestNextStep } from './suggest-next-step.js';
 
@@ -103,10 +104,7 @@ function toJson({ channels, services, readers, warnings, seconds }: MovePlan): u
       stage: stream?.stage ?? null,
     })),
     services: services.map((service) => ({
-      service: service.name,
-      clientId: service.clientId ?? null,
-      place: getLocation(service),
-      running: listMembers(service),
+      ...toServiceJson(service),
       positions: service.positions.map(({ channel, durableName, pendingCount, lastSent }) => ({
         channel,
         durable: durableName,

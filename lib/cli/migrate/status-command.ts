@@ -12,13 +12,14 @@ import { isCopierRunning } from '../../migrate/endpoints/live-clients.js';
 import { findMismatch, markDiverged } from '../../migrate/endpoints/same-events.js';
 import { listServices } from '../../migrate/positions/list-services.js';
 import type { Service } from '../../migrate/positions/service.js';
+import { formatServiceName } from '../../migrate/positions/service.js';
 import type { CliIo } from '../shared/cli-io.js';
 import { printLine, printMessage } from '../shared/cli-io.js';
 import { printJson, printTable } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
-import { listMembers, formatServiceName, getLocation } from './format.js';
+import { getLocation, listMembers, toServiceJson } from './format.js';
 import type { NextSteps } from './next-steps.js';
 import { isCaughtUp, isOpen, isStuck, suggestNextStep } from './suggest-next-step.js';
 
@@ -145,11 +146,6 @@ function toJson(channels: readonly ChannelState[], services: readonly Service[])
       stage: stream?.stage ?? null,
       stream: stream?.name ?? null,
     })),
-    services: services.map((service) => ({
-      service: service.name,
-      clientId: service.clientId ?? null,
-      place: getLocation(service),
-      running: listMembers(service),
-    })),
+    services: services.map(toServiceJson),
   };
 }

@@ -1,5 +1,6 @@
 import { formatCount, formatNumber } from '../../core/util/format.js';
 import { readChannels } from '../../migrate/endpoints/channel-state.js';
+import { formatServiceName } from '../../migrate/positions/service.js';
 import { verifyCopy } from '../../migrate/verify-copy.js';
 import type { VerifiedChannel } from '../../migrate/verify-copy.js';
 import { verifyServices } from '../../migrate/verify-services.js';
@@ -9,7 +10,7 @@ import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
-import { formatServiceName } from './format.js';
+import {} from './format.js';
 import type { NextSteps } from './next-steps.js';
 import { isMoveOver } from './suggest-next-step.js';
 

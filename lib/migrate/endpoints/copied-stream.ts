@@ -65,7 +65,6 @@ export interface CopiedStream {
   readonly copiedTo: number | undefined;
   readonly numbering: Numbering;
   readonly messages: number;
-  readonly bytes: number;
   readonly consumerCount: number;
   readonly config: StreamConfig;
 }
@@ -84,7 +83,6 @@ interface StreamInfo {
     readonly first_seq: number;
     readonly last_seq: number;
     readonly messages: number;
-    readonly bytes: number;
     readonly consumer_count: number;
   };
 }
@@ -171,7 +169,6 @@ export function toCopiedStream(channel: string, { config, state }: StreamInfo): 
     firstSequence: state.first_seq,
     lastSequence: state.last_seq,
     messages: state.messages,
-    bytes: state.bytes,
     consumerCount: state.consumer_count,
     copiedTo: copiedTo === undefined ? undefined : Number(copiedTo),
     numbering: Numbering.parse(metadata[metadataNames.numbering]),

@@ -1,4 +1,5 @@
 import { nearestName } from '../../core/errors/nearest-name.js';
+import { getServiceName } from '../../core/reports/channel-info.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import type { DurableIdentity, ServiceSelection } from './service.js';
 
@@ -30,8 +31,6 @@ export function selectDurables<Durable extends DurableIdentity>(
   if (found.length === 0) throw nothingFound(durables, selection);
   return found;
 }
-
-const getServiceName = ({ queueGroup, durableName }: DurableIdentity): string => queueGroup ?? durableName;
 
 function nothingFound(durables: readonly DurableIdentity[], selection: ServiceSelection): MigrationError {
   const { name, clientId, durable, channel } = selection;

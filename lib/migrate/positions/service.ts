@@ -44,6 +44,10 @@ export interface Service {
   readonly positions: readonly DurablePosition[];
 }
 
+export function formatServiceName({ name, clientId }: Pick<Service, 'name' | 'clientId'>): string {
+  return clientId === undefined ? name : `${name} of ${clientId}`;
+}
+
 /** The command that moves a service. */
 export const getMoveCommand = ({ name, clientId }: Pick<Service, 'name' | 'clientId'>): NextCommand =>
   clientId === undefined

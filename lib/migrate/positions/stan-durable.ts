@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Channelz, StanMonitoring, Subscriptionz } from '../../stan-monitoring/index.js';
-import { groupRows } from '../../stan-monitoring/monitored-channels.js';
+import { getIdentity, groupRows } from '../../stan-monitoring/monitored-channels.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import { isOwnClient } from '../endpoints/tool-names.js';
 import type { DurableIdentity } from './service.js';
@@ -80,17 +80,14 @@ function isSame(one: DurableIdentity, other: DurableIdentity): boolean {
 function toDurable(channel: string, rows: readonly Subscriptionz[]): StanDurable | undefined {
   const [row] = rows;
   if (row?.is_durable !== true) return undefined;
-  const { queue_name: queueName = '', durable_name: plainName = '', client_id: clientId } = row;
-  // The durable name cannot contain ":", but the group name can.
-  const colon = queueName.indexOf(':');
-  const isGroup = queueName !== '';
-  if (!isGroup && isOwnClient(clientId)) return undefined;
+  const { durableName = '', queueGroup, clientId } = getIdentity(rows);
+  if (clientId !== undefined && isOwnClient(clientId)) return undefined;
   const members = rows.filter(({ is_offline: isOffline }) => !isOffline).map(({ client_id: id }) => id);
   return {
     channel,
-    durableName: isGroup ? queueName.slice(0, colon) : plainName,
-    queueGroup: isGroup ? queueName.slice(colon + 1) : undefined,
-    clientId: isGroup ? undefined : clientId,
+    durableName,
+    queueGroup,
+    clientId,
     lastSent: Math.max(...rows.map(({ last_sent: lastSent }) => lastSent)),
     pendingCount: rows.reduce((sum, { pending_count: count }) => sum + count, 0),
     members: members.filter((id) => !isOwnClient(id)),
