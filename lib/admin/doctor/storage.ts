@@ -1,5 +1,6 @@
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { formatBytes, formatCount } from '../../core/util/format.js';
+import type { AccountInfo } from '../../drivers/jetstream/connection/jetstream-types.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isForbidden, JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import type { JetStreamApi } from '../../drivers/jetstream/connection/jetstream-api.js';
@@ -22,7 +23,7 @@ export class StorageMonitor {
     const api = await this.session.jetStreamApi();
     if (api === undefined) return { full: [] };
     const { info } = (await this.session.connect()).driver.native() as NatsConnection;
-    const [account, servers] = await Promise.all([this.request<Account>(api, 'INFO'), this.readServers(info)]);
+    const [account, servers] = await Promise.all([this.request<AccountInfo>(api, 'INFO'), this.readServers(info)]);
     const accounts = account === undefined ? [] : Object.values(account.tiers ?? [account]);
     const full = [
       ...accounts.flatMap((used) => describeUsage('the account', used, used.limits)),
@@ -70,7 +71,7 @@ export class StorageMonitor {
    */
   private async isServerFull(
     api: JetStreamApi,
-    { storage, reserved_storage: reserved = 0 }: Account,
+    { storage, reserved_storage: reserved = 0 }: AccountInfo,
   ): Promise<boolean | undefined> {
     // nats-server 2.10 adds -1 for each stream without `max_bytes`, and the unsigned sum wraps around.
     const bytes = Math.ceil(storage / nearLimit) - (Number.isSafeInteger(reserved) ? reserved : 0);
@@ -105,12 +106,6 @@ interface Usage {
 interface Limits {
   readonly max_storage: number;
   readonly max_memory: number;
-}
-
-interface Account extends Usage {
-  readonly reserved_storage?: number;
-  readonly limits: Limits;
-  readonly tiers?: Readonly<Record<string, Account>>;
 }
 
 /** The response of `/jsz`, and where it came from. */

@@ -1,3 +1,4 @@
+import type { AccountInfo } from '../../drivers/jetstream/connection/jetstream-types.js';
 import { parseAckPendingLimit } from '../../drivers/jetstream/reading/jetstream-consumer.js';
 import { isForbidden, isMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { serviceConsumer } from '../../drivers/jetstream/reading/service-consumer.js';
@@ -5,7 +6,6 @@ import type { Service } from './service.js';
 import type { ChannelState } from '../endpoints/channel-state.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
-import type { Account } from '../preflight/account.js';
 import { getUsage } from '../preflight/account.js';
 
 interface PlannedServices {
@@ -43,7 +43,7 @@ export async function inFlightWarnings(
 }
 
 async function readAccountLimit(jetstream: JetStreamEndpoint, replicas: number): Promise<number> {
-  const limit = getUsage(await jetstream.request<Account>('INFO'), replicas)?.limits.max_ack_pending ?? 0;
+  const limit = getUsage(await jetstream.request<AccountInfo>('INFO'), replicas)?.limits.max_ack_pending ?? 0;
   return limit > 0 ? limit : Infinity;
 }
 

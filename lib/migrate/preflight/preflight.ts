@@ -1,4 +1,5 @@
 import { inParallel } from '../../core/util/in-parallel.js';
+import type { AccountInfo } from '../../drivers/jetstream/connection/jetstream-types.js';
 import { isOlder, mayMisdirectTraces } from '../../drivers/jetstream/connection/server-version.js';
 import { unlessMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { clusterDefault } from '../../drivers/jetstream/streams/stream-replicas.js';
@@ -7,7 +8,6 @@ import { hasCopyLimits } from '../endpoints/copied-stream.js';
 import type { JetStreamEndpoint } from '../endpoints/endpoints.js';
 import { MigrationError } from '../endpoints/migration.error.js';
 import { bytesInStream } from '../endpoints/stream-size.js';
-import type { Account, Usage } from './account.js';
 import { getUsage } from './account.js';
 import { permissionProblems } from './permissions.js';
 import type { ConsumerScope, PreflightFailure, Step } from './permissions.js';
@@ -40,7 +40,7 @@ export async function runPreflight(
     return steps.includes('copy') ? [{ step: 'copy', text }] : [];
   }
   const { channels = [], consumers = [] } = work;
-  const account = await jetstream.request<Account>('INFO');
+  const account = await jetstream.request<AccountInfo>('INFO');
   const copying = steps.includes('copy')
     ? [...replicaProblems(jetstream, work), ...accountProblems(account, work)]
     : [];
@@ -102,7 +102,7 @@ function replicaProblems({ connection, isRemote }: JetStreamEndpoint, { replicas
   ];
 }
 
-function accountProblems(account: Account, { channels = [], replicas = 1, maxBytes }: StepScope): string[] {
+function accountProblems(account: AccountInfo, { channels = [], replicas = 1, maxBytes }: StepScope): string[] {
   const usage = getUsage(account, replicas);
   if (usage === undefined) {
     const tiers = Object.keys(account.tiers ?? {}).join(', ');
@@ -143,7 +143,7 @@ const lookupConcurrency = 32;
 /** A stream needs one consumer per service, plus one for `migrate verify`. */
 async function consumerProblems(
   jetstream: JetStreamEndpoint,
-  account: Account,
+  account: AccountInfo,
   { consumers = [], replicas = 1 }: StepScope,
 ): Promise<string[]> {
   const max = getUsage(account, replicas)?.limits.max_consumers ?? -1;
@@ -180,7 +180,7 @@ async function countConsumers(
  * @param copies - how many times the account counts each reservation
  */
 function maxBytesProblems(
-  { limits, reserved_storage: reserved = 0 }: Usage,
+  { limits, reserved_storage: reserved = 0 }: AccountInfo,
   channels: readonly ChannelState[],
   maxBytes: number | undefined,
   copies: number,
@@ -192,7 +192,7 @@ function maxBytesProblems(
   if (maxBytes === undefined)
     return limits.max_bytes_required ? [`the account requires max_bytes for each stream: ${advice}`] : [];
   if (maxBytes < largest) return [`--max-bytes is too small: ${advice}`];
-  const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes = -1 } = limits;
+  const { max_storage: maxStorage, storage_max_stream_bytes: maxStreamBytes } = limits;
   if (maxStreamBytes > 0 && maxBytes > maxStreamBytes)
     return [`the account allows ${maxStreamBytes} bytes for a stream: use --max-bytes ${maxStreamBytes}`];
   // Some servers report an unlimited stream as -1 in an unsigned field, which is a huge number.

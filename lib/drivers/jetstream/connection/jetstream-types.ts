@@ -74,3 +74,15 @@ export interface StoredEvent {
     readonly data?: string;
   };
 }
+
+/** The response to `$JS.API.INFO`: an account's usage and limits. A limit of -1 means none. */
+export interface AccountInfo {
+  readonly memory: number;
+  readonly storage: number;
+  /** The sum of all `max_bytes`. */
+  readonly reserved_storage?: number;
+  readonly streams: number;
+  readonly limits: Js.AccountLimits;
+  /** An account may have tiered limits per replica count: `R1`, `R3`. */
+  readonly tiers?: Readonly<Record<string, AccountInfo>>;
+}

@@ -1,11 +1,12 @@
 import type { JetStreamApi, StreamConfig } from '../connection/jetstream-api.js';
+import type { AccountInfo } from '../connection/jetstream-types.js';
 
 /**
  * Whether a stream of events fits into the account's quota now, but would not once `config` is created. False if the
  * quota cannot be read. Source: nats-server 2.15.2 server/jetstream.go (checkBytesLimits).
  */
 export async function takesLastRoom(api: JetStreamApi, config: StreamConfig, eventBytes = 0): Promise<boolean> {
-  const account = await api.request<Account>('INFO').catch(() => undefined);
+  const account = await api.request<AccountInfo>('INFO').catch(() => undefined);
   if (account === undefined) return false;
   const { num_replicas: replicas = 1, max_bytes: ownBytes = -1 } = config;
   const tier = account.tiers?.[`R${replicas}`];
@@ -14,12 +15,4 @@ export async function takesLastRoom(api: JetStreamApi, config: StreamConfig, eve
   // Without tiers each replica counts, but the server reports one, so assume that all streams have as many as this one.
   const freeBytes = limits.max_storage / (tier === undefined ? replicas : 1) - reservedBytes;
   return ownBytes > 0 && freeBytes >= eventBytes && freeBytes - ownBytes < eventBytes;
-}
-
-/** The response to `$JS.API.INFO`. A limit of -1 means none. */
-interface Account {
-  readonly streams: number;
-  readonly reserved_storage?: number;
-  readonly limits: { readonly max_streams: number; readonly max_storage: number };
-  readonly tiers?: Readonly<Record<string, Account>>;
 }
