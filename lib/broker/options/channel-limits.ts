@@ -1,6 +1,6 @@
 import { readOptionGroup } from '../../core/options/read-options.js';
 import { getOptionNames } from '../../core/options/rules.js';
-import { covers } from '../../core/options/subject-patterns.js';
+import { compareWidth, covers } from '../../core/options/subject-patterns.js';
 import { BrokerOptionError, brokerOptionPath } from '../base/errors.js';
 import { BrokerLimits, ChannelLimits, brokerLimitsDefaults } from './broker-limits.js';
 
@@ -68,22 +68,6 @@ function checked(pattern: string, limits: ChannelLimits): { pattern: string; lim
 /** A negative limit means "no limit" for a single channel, over what it would inherit; of all channels that is 0. */
 function assertNotNegative(name: string, value: number): void {
   if (value < 0) throw new BrokerOptionError(`limits.${name}`, value, 'a whole number, 0 or more');
-}
-
-/** `>` is wider than `*`, `*` wider than a literal token, token by token. */
-function compareWidth(a: string, b: string): number {
-  const left = a.split('.');
-  const right = b.split('.');
-  for (let i = 0; i < Math.max(left.length, right.length); i += 1) {
-    const difference = width(left[i]) - width(right[i]);
-    if (difference !== 0) return difference;
-  }
-  return 0;
-}
-
-function width(token: string | undefined): number {
-  if (token === '>') return 0;
-  return token === '*' ? 1 : 2;
 }
 
 /**

@@ -50,3 +50,18 @@ export function wildcardProblem(subject: string): string | undefined {
   const isOpenInside = tokens.slice(0, -1).includes('>');
   return isOpenInside ? '">" matches all remaining tokens, so it must be the last one' : undefined;
 }
+
+/** Sorts patterns from the widest to the narrowest: `>` before `*` before a name. The first token that differs decides. */
+export function compareWidth(one: string, other: string): number {
+  const [tokens, others] = [one.split('.'), other.split('.')];
+  for (let index = 0; index < Math.max(tokens.length, others.length); index += 1) {
+    const difference = getRank(tokens[index]) - getRank(others[index]);
+    if (difference !== 0) return difference;
+  }
+  return 0;
+}
+
+function getRank(token: string | undefined): number {
+  if (token === '>') return 0;
+  return token === '*' ? 1 : 2;
+}
