@@ -1,5 +1,5 @@
 import { createServer } from 'node:http';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { InvalidArgumentError } from 'commander';
 import { readVariable } from '../core/environment/environment.js';
@@ -13,10 +13,11 @@ import { routes } from '../dashboard/server/routes.js';
 import type { Route } from '../dashboard/server/routes.js';
 import { toAdminOptions } from './shared/admin.js';
 import type { CliIo } from './shared/cli-io.js';
-import { CommandError, printLine, printMessage, UsageError } from './shared/cli-io.js';
+import { printLine, printMessage, UsageError } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';
 import { addConnectionFlags } from './shared/connection.js';
 import { openDatabase } from './shared/database.js';
+import { listen } from './shared/listen.js';
 import { createProgram, onRun, repeatable, runProgram, schemaFlag } from './shared/program.js';
 
 interface DashboardFlags extends ConnectionFlags {
@@ -77,7 +78,7 @@ async function serve(flags: DashboardFlags, io: CliIo): Promise<void> {
   });
   const server = createServer((request, response) => void respond(dashboard, request, response));
   try {
-    await listen(server, host, port);
+    await listen(server, host, port, '; choose another address with --listen');
     const url = `http://${host.includes(':') ? `[${host}]` : host}:${(server.address() as AddressInfo).port}/`;
     printLine(io.stdout, `Dashboard: ${url}`);
     if (flags.allowWrites !== true) printMessage(io.stderr, 'read-only; --allow-writes enables actions');
@@ -106,15 +107,6 @@ function parseAddress(text: string): { host: string; port: number } {
   if (port === undefined || Number(port) > 65_535)
     throw new UsageError(`--listen takes a port or host:port, got "${text}"`);
   return { host, port: Number(port) };
-}
-
-function listen(server: Server, host: string, port: number): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.on('error', ({ message }) =>
-      reject(new CommandError(`cannot listen on ${host}:${port}: ${message}; choose another address with --listen`)),
-    );
-    server.listen(port, host, resolve);
-  });
 }
 
 function toTraceUrl(text: string): string {

@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -10,10 +9,11 @@ import type { ChannelInfo, ChannelSource, LagOf } from '../../core/reports/chann
 import { findListedChannel, findSubscription } from '../../core/reports/channel-info.js';
 import { withAdmin } from '../shared/admin.js';
 import type { CliIo } from '../shared/cli-io.js';
-import { CommandError, printMessage, UsageError } from '../shared/cli-io.js';
+import { printMessage, UsageError } from '../shared/cli-io.js';
 import type { ConnectionFlags } from '../shared/connection.js';
 import { addConnectionFlags, isJetStream, createMonitoring, withChannels } from '../shared/connection.js';
 import type { DatabaseFlags } from '../shared/database.js';
+import { listen } from '../shared/listen.js';
 import { createProgram, onRun, runProgram, schemaFlag } from '../shared/program.js';
 import { DoctorPoll } from './doctor-poll.js';
 import { MetricsPage } from './metrics-page.js';
@@ -58,7 +58,8 @@ async function serve(
   io: CliIo,
 ): Promise<void> {
   const exporter = new Exporter(channels, doctor, flags);
-  const server = await listen(flags.address, (url, response) => exporter.respond(url, response));
+  const server = createHttpServer(exporter);
+  await listen(server, flags.address.host, flags.address.port);
   const timer = setInterval(() => void exporter.poll(), pollIntervalMs);
   doctor.start();
   const { address, port } = server.address() as AddressInfo;
@@ -174,22 +175,15 @@ function parseAddress(text: string): Address {
   return { host, port: Number(port) };
 }
 
-async function listen(
-  { host, port }: Address,
-  respond: (url: URL, response: ServerResponse) => Promise<void>,
-): Promise<Server> {
-  const server = createServer((request, response) => {
+function createHttpServer(exporter: Exporter): Server {
+  return createServer((request, response) => {
     const url = URL.parse(request.url ?? '/', 'http://exporter');
     if (url === null) send(response, 400, { error: 'no URL' });
     else
-      respond(url, response).catch((error: unknown) => {
+      exporter.respond(url, response).catch((error: unknown) => {
         const reason = errorText(error);
         if (response.headersSent) response.destroy();
         else send(response, 500, { error: reason });
       });
   });
-  await once(server.listen(port, host), 'listening').catch((error: unknown) => {
-    throw new CommandError(`cannot listen on ${host}:${port}: ${(error as Error).message}`);
-  });
-  return server;
 }
