@@ -3,6 +3,7 @@ import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ChannelInfo, SubscriptionDetails } from '../../core/reports/channel-info.js';
 import { LostEvents } from '../../core/reports/lost-events.js';
 import type { Serverz } from '../../stan-monitoring/index.js';
+import { toLagLabels, toSeriesKey } from '../../telemetry/lag-labels.js';
 import type { DoctorResult } from './doctor-poll.js';
 
 /**
@@ -43,7 +44,7 @@ export class MetricsPage {
         name,
         'gauge',
         help,
-        durables.map((one) => [toLabels(one), value(one)]),
+        durables.map((one) => [toLagLabels(one), value(one)]),
       );
     perDurable('stan_lag_events', 'Events still to be handled.', ({ total }) => total);
     perDurable('stan_unacked_events', 'Events that were sent and are not acked.', ({ unacked }) => unacked);
@@ -57,7 +58,7 @@ export class MetricsPage {
       'stan_lost_events_total',
       'counter',
       "Events that the channel's limits dropped before they were sent.",
-      durables.map((one) => [toLabels(one), this.getLostCount(one)]),
+      durables.map((one) => [toLagLabels(one), this.getLostCount(one)]),
     );
     writeServer(text, channels, server);
     writeChannels(text, channels, server);
@@ -105,20 +106,6 @@ function listDurables(channels: readonly ChannelInfo[]): SubscriptionDetails[] {
     if (known === undefined || known.total < one.total) found.set(toSeriesKey(one), one);
   }
   return [...found.values()];
-}
-
-interface Identity {
-  readonly subject: string;
-  readonly queueGroup?: string | undefined;
-  readonly durableName?: string | undefined;
-}
-
-function toLabels({ subject, queueGroup = '', durableName = '' }: Identity): Labels {
-  return { subject, queue_group: queueGroup, durable: durableName };
-}
-
-function toSeriesKey(identity: Identity): string {
-  return JSON.stringify(Object.values(toLabels(identity)));
 }
 
 /** A pause closes the subscription, so only `doctor` can tell it from a service that is down. */

@@ -3,6 +3,8 @@ import { getServiceName } from '../../core/reports/channel-info.js';
 import type { ServerStan } from '../../nest/server-stan.js';
 import type { HandlerLoad } from '../../nest/subscriptions/handler-subscription.js';
 import type { SubscriptionLag } from '../../stan-monitoring/index.js';
+import { toLagLabels, toSeriesKey } from '../lag-labels.js';
+import type { LagIdentity, LagLabels } from '../lag-labels.js';
 import type { MetricSet } from './metric-set.js';
 import { getServerState } from './mocks.js';
 import type { StanMetricsLag } from './stan-metrics-options.js';
@@ -39,7 +41,7 @@ export class LagCollector {
   }
 
   countLost(event: LagIdentity & { readonly count: number }): void {
-    const key = JSON.stringify(toLabels(event));
+    const key = toSeriesKey(event);
     this.lost.set(key, (this.lost.get(key) ?? 0) + event.count);
   }
 
@@ -50,10 +52,9 @@ export class LagCollector {
   async collectLost(counter: Counter<keyof LagLabels>, gauges: LagGauges): Promise<void> {
     await this.collect(gauges);
     for (const load of [...this.subscribed.values()].flat()) {
-      const labels = toLabels(load);
-      const key = JSON.stringify(labels);
+      const key = toSeriesKey(load);
       const count = this.shown.has(key) ? (this.lost.get(key) ?? 0) : 0;
-      counter.inc(labels, count);
+      counter.inc(toLagLabels(load), count);
       if (count > 0) this.lost.delete(key);
       this.shown.add(key);
     }
@@ -92,7 +93,7 @@ export class LagCollector {
     for (const result of results) {
       if (result.status === 'rejected' || result.value.lag === undefined) continue;
       const { server, source, group, lag } = result.value;
-      const key = JSON.stringify(toLabels(lag));
+      const key = toSeriesKey(lag);
       // A pause of the whole subject names no service.
       const isPaused = (pauses.get(server) ?? []).some(
         ({ subject, service = group }) => subject === lag.subject && service === group,
@@ -122,24 +123,11 @@ type Reading = SubscriptionLag & { readonly isPaused: boolean };
 
 function setGauges(gauges: LagGauges, readings: readonly Reading[]): void {
   for (const reading of readings) {
-    const labels = toLabels(reading);
+    const labels = toLagLabels(reading);
     gauges.lag.inc(labels, reading.total);
     gauges.unacked.inc(labels, reading.unacked);
     gauges.lost.inc(labels, reading.lost);
     gauges.offline.set(labels, Number(readings.some(({ isOffline, isPaused }) => isOffline && !isPaused)));
     gauges.durablePaused.set(labels, Number(readings.some(({ isPaused }) => isPaused)));
   }
-}
-
-/** Identifies a subscription. The client id is left out, since it would create a new series at each start. */
-interface LagIdentity {
-  readonly subject: string;
-  readonly queueGroup?: string | undefined;
-  readonly durableName?: string | undefined;
-}
-
-type LagLabels = ReturnType<typeof toLabels>;
-
-function toLabels({ subject, queueGroup = '', durableName = '' }: LagIdentity) {
-  return { subject, queue_group: queueGroup, durable: durableName };
 }

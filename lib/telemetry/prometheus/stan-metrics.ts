@@ -1,15 +1,14 @@
-import type { DeliveryEvent, DeliverySkippedEvent, HandlerErrorEvent } from '../../core/delivery/delivery-event.js';
+import type { DeliverySkippedEvent, HandlerErrorEvent } from '../../core/delivery/delivery-event.js';
 import type { StanStatus } from '../../core/driver/driver.js';
 import { InvalidOptionError } from '../../core/errors/options.js';
-import type { EventParkedEvent } from '../../core/exactly-once/gated-handler.js';
 import type { RequestListener } from '../../core/observe/metrics-hooks.js';
 import type { PublishSettledEvent } from '../../core/observe/publish-observer.js';
 import { assertObjectIfSet } from '../../core/options/read-options.js';
 import type { StateSource } from '../../core/observe/service-state.js';
-import type { EventsLostEvent } from '../../core/reports/lost-events.js';
 import { isDoneWithin } from '../../core/util/clock.js';
 import { hideInternals } from '../../core/util/hide-internals.js';
 import type { ClientStan } from '../../nest/client-stan.js';
+import type { StanServerEvents } from '../../nest/listeners/event-hub.js';
 import { isRealClient } from '../../nest/module/mock-client.js';
 import { isRetryLater } from '../../nest/handlers/exceptions.js';
 import type { ServerStan } from '../../nest/server-stan.js';
@@ -114,13 +113,9 @@ export class StanMetrics {
 
   private watchServer(server: ServerStan, name: string): void {
     const { deferred, deliveryWait, handlerDuration } = this.set;
-    const listen = <Type extends DeliveryEvent['type']>(
-      type: Type,
-      listener: (event: Extract<DeliveryEvent, { type: Type }>) => void,
-    ): void => {
-      // The compiler cannot narrow the listener's type for a generic event type.
-      server.on(type, listener as never);
-      this.undo.defer(() => server.off(type, listener as never));
+    const listen = <Type extends keyof StanServerEvents>(type: Type, listener: StanServerEvents[Type]): void => {
+      server.on(type, listener);
+      this.undo.defer(() => server.off(type, listener));
     };
     const timed = ({ waitedMs, tookMs, ...event }: Timed): void => {
       if (waitedMs !== undefined) deliveryWait.observe(toLabels(event), waitedMs / 1_000);
@@ -138,12 +133,8 @@ export class StanMetrics {
     listen('deadLettered', (event) => this.countHandled(event, 'dead_lettered'));
     listen('undecodable', (event) => this.countHandled(event, 'undecodable'));
     listen('deliverySkipped', (event) => this.countSkipped(event));
-    const parked = (event: EventParkedEvent): void => this.countHandled(event, 'parked');
-    server.on('parked', parked);
-    this.undo.defer(() => server.off('parked', parked));
-    const lost = (event: EventsLostEvent): void => this.lags.countLost(event);
-    server.on('eventsLost', lost);
-    this.undo.defer(() => server.off('eventsLost', lost));
+    listen('parked', (event) => this.countHandled(event, 'parked'));
+    listen('eventsLost', (event) => this.lags.countLost(event));
     this.watchConnection(server, name);
   }
 
