@@ -1,9 +1,10 @@
-import { readRequest, toStored } from '../admin/shared/channel-reader.js';
+import { toStored } from '../admin/shared/channel-reader.js';
 import { describeUnreadableEvents, formatPayload, isUnreadable, readPayload } from '../admin/shared/payload.js';
 import { HandledMemory } from '../core/delivery/positions/handled-memory.js';
 import type { DriverMessage } from '../core/driver/driver.js';
 import { isPattern } from '../core/options/subject-patterns.js';
 import type { StartAt } from '../core/options/subscription.js';
+import { readRequest } from '../drivers/shared/read-events.js';
 import type { CliIo } from './shared/cli-io.js';
 import { printMessage } from './shared/cli-io.js';
 import type { ConnectionFlags } from './shared/connection.js';

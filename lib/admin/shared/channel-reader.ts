@@ -1,7 +1,7 @@
-import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
+import type { Driver, DriverMessage } from '../../core/driver/driver.js';
 import type { StartAt } from '../../core/options/subscription.js';
 import { nsPerMs } from '../../core/util/clock.js';
-import { readEvents, ReadError } from '../../drivers/shared/read-events.js';
+import { ReadError, readEvents, readRequest } from '../../drivers/shared/read-events.js';
 import type { ReadTimeouts } from '../../drivers/shared/read-events.js';
 
 /** A message as it is stored in a channel. */
@@ -163,18 +163,6 @@ class InFlightEstimator {
     if (this.count < this.maxInFlight) return false;
     return this.inFlight >= 4 * this.maxInFlight || this.inFlight <= this.maxInFlight / 4;
   }
-}
-
-/** A lost delivery is repeated after this time. Acks are sent immediately, so it can be short. */
-const ackWaitMs = 5_000;
-
-/** An ephemeral subscription, which leaves no state on the server. */
-export function readRequest(
-  subject: string,
-  startAt: StartAt,
-  maxInFlight: number,
-): Omit<DriverSubscriptionRequest, 'resumeAt'> {
-  return { subject, startAt, maxInFlight, queueGroup: undefined, durableName: undefined, ackWaitMs, manualAck: false };
 }
 
 export function toStored({ subject, sequence, timestampNs, data, headerText }: DriverMessage): StoredMessage {

@@ -128,3 +128,15 @@ class ReadingEnd {
     this.settle(error);
   }
 }
+
+/** A lost delivery is repeated after this time. Acks are sent immediately, so it can be short. */
+const ackWaitMs = 5_000;
+
+/** An ephemeral subscription, which leaves no state on the server. */
+export function readRequest(
+  subject: string,
+  startAt: DriverSubscriptionRequest['startAt'],
+  maxInFlight: number,
+): Omit<DriverSubscriptionRequest, 'resumeAt'> {
+  return { subject, startAt, maxInFlight, queueGroup: undefined, durableName: undefined, ackWaitMs, manualAck: false };
+}
