@@ -51,8 +51,7 @@ export async function planMove(endpoints: Endpoints, streams: NewStreams = {}): 
 
 /** Lists all missing permissions when the user lacks even those for the plan. */
 async function forbiddenError({ stan, jetstream }: Endpoints): Promise<MigrationError | undefined> {
-  const channels: { readonly name: string }[] = [];
-  for await (const { name } of stan.monitoring.channels()) channels.push({ name });
+  const channels = await Array.fromAsync(stan.monitoring.channels(), ({ name }) => ({ name }));
   const { durables } = await readSubscriptions(stan.monitoring);
   const consumers = durables.map(toConsumerRef);
   const problems = await permissionProblems(jetstream, allSteps, { channels, consumers });

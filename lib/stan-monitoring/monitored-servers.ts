@@ -1,6 +1,6 @@
 import { redactServerUrl } from '../core/errors/redact.js';
 import { MonitoringError } from '../core/errors/stores-and-tools.js';
-import { systemClock } from '../core/util/clock.js';
+import { pauseFor, systemClock } from '../core/util/clock.js';
 import { hideInternals } from '../core/util/hide-internals.js';
 import type { Endpoint } from './monitoring-request.js';
 import { requestEndpoint } from './monitoring-request.js';
@@ -53,7 +53,7 @@ export class MonitoredServers {
       }
       if (systemClock.nowMs() > deadline)
         throw this.disagreement(leaders.length === 0 ? 'none of them is the leader' : 'several claim to be the leader');
-      await new Promise<void>((resolve) => void systemClock.after(pollIntervalMs, resolve));
+      await pauseFor(systemClock, pollIntervalMs);
     }
   }
 
@@ -64,23 +64,17 @@ export class MonitoredServers {
   private async pollAll(): Promise<{ readonly seen: readonly ServerStatus[]; readonly failure: Error | undefined }> {
     const seen: ServerStatus[] = [];
     let failure: Error | undefined;
-    await new Promise<void>((resolve) => {
-      let left = this.endpoints.length;
-      const settled = (): void => {
-        left -= 1;
-        if (left === 0) resolve();
-      };
-      const onSeen = (one: ServerStatus): void => {
-        seen.push(one);
-        if (isLeader(one)) systemClock.startTimer(leaderGraceMs, resolve).unref();
-        settled();
-      };
-      const onFailure = (error: unknown): void => {
+    const graceOver: PromiseWithResolvers<void> = Promise.withResolvers();
+    const polls = this.endpoints.map(async (endpoint) => {
+      try {
+        const status = await fetchStatus(endpoint);
+        seen.push(status);
+        if (isLeader(status)) systemClock.startTimer(leaderGraceMs, graceOver.resolve).unref();
+      } catch (error) {
         failure ??= error as Error;
-        settled();
-      };
-      for (const endpoint of this.endpoints) fetchStatus(endpoint).then(onSeen, onFailure);
+      }
     });
+    await Promise.race([Promise.all(polls), graceOver.promise]);
     return { seen: [...seen], failure };
   }
 

@@ -176,8 +176,7 @@ export async function readChannels(
   source: ChannelSource,
   onUnavailable: (what: string) => void,
 ): Promise<ChannelInfo[]> {
-  const found: ChannelInfo[] = [];
-  for await (const channel of source.channels(onUnavailable)) found.push(channel);
+  const found = await Array.fromAsync(source.channels(onUnavailable));
   return found.sort((one, other) => (one.subject < other.subject ? -1 : 1));
 }
 

@@ -71,9 +71,8 @@ export function listDeadLetters(options: ListOptions, io: CliIo): Promise<void> 
     }
     if (options.json === true) await printJsonList(io, convert(entryAsJson));
     else {
-      const rows: string[][] = [];
       const toRow: typeof entryRow = (entry) => [...(hasSeveral ? [entry.queue] : []), ...entryRow(entry, now)];
-      for await (const row of convert(toRow)) rows.push(row);
+      const rows = await Array.fromAsync(convert(toRow));
       if (rows.length > 0) printTable(io, [...(hasSeveral ? [{ title: 'QUEUE' }] : []), ...entryColumns], rows);
     }
     printLine(io.stderr, `${open} open, ${done} done on ${listed(queues.map((queue) => `"${queue}"`))}`);

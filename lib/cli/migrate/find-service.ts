@@ -3,7 +3,6 @@ import { ServiceDirectory } from '../../admin/shared/service-directory.js';
 import { parseSubscriptionRecord } from '../../core/instances/subscription-record.js';
 import { getControlSubject, getServiceOfControl, isServiceName } from '../../core/options/service.js';
 import { getServiceName } from '../../core/reports/channel-info.js';
-import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { ControlChannels, recoverLast } from '../../migrate/control-channels.js';
 import type { JetStreamEndpoint, StanEndpoint } from '../../migrate/endpoints/endpoints.js';
 import type { DurableIdentity, ServiceSelection } from '../../migrate/positions/service.js';
@@ -25,8 +24,7 @@ export async function findService(
   selection: ServiceSelection,
   jetstream?: JetStreamEndpoint,
 ): Promise<FoundService> {
-  const channels: ChannelInfo[] = [];
-  for await (const channel of new MonitoredChannels(stan.monitoring).channels()) channels.push(channel);
+  const channels = await Array.fromAsync(new MonitoredChannels(stan.monitoring).channels());
   const controls = await ControlChannels.open(stan);
   const records = await controls.readRecords(channels);
   const [named] = selection.name?.split('/') ?? [];

@@ -33,17 +33,14 @@ export interface RunOptions {
  * JetStream has stored it, so STAN's `maxInFlight` provides backpressure.
  */
 export class ChannelRun {
-  private readonly ended: Promise<RunEnd>;
-  private resolve!: (end: RunEnd) => void;
+  private readonly ended = Promise.withResolvers<RunEnd>();
   private isOver = false;
   private sentCount = 0;
   private replyCount = 0;
   private writtenTo = '';
   private lastReplyAtMs = systemClock.nowMs();
 
-  constructor(private readonly options: RunOptions) {
-    this.ended = new Promise((resolve) => (this.resolve = resolve));
-  }
+  constructor(private readonly options: RunOptions) {}
 
   /** Reads until the run ends, closes the subscription and returns the reason. Never rejects. */
   async read(): Promise<RunEnd> {
@@ -51,7 +48,7 @@ export class ChannelRun {
     const complete = { ...request, queueGroup: undefined, ackWaitMs: 30_000, manualAck: true, resumeAt };
     // The driver repeats an unconfirmed request in the next session. A server that has lost the channel must not get
     // the durable, which would start at an old sequence and hide the restart.
-    void this.ended.then(() => (complete.durableName = undefined));
+    void this.ended.promise.then(() => (complete.durableName = undefined));
     const watch = setInterval(() => this.checkReplyTimeout(), silenceMs / 4);
     // The next session may be with a server that has lost its events.
     const stopListening = driver.on(({ type }) => type === 'sessionLost' && this.end({ type: 'stopped' }));
@@ -59,14 +56,14 @@ export class ChannelRun {
       const subscription = await driver.subscribe(complete, (message) => {
         if (!this.isOver) take(message);
       });
-      await this.ended;
+      await this.ended.promise;
       await subscription.close();
     } catch (error) {
       this.end({ type: 'doubt', error: error as Error });
     }
     clearInterval(watch);
     stopListening();
-    return this.ended;
+    return this.ended.promise;
   }
 
   /** Writes one event; the run ends if that fails. */
@@ -80,7 +77,7 @@ export class ChannelRun {
 
   end(reason: RunEnd): void {
     this.isOver = true;
-    this.resolve(reason);
+    this.ended.resolve(reason);
   }
 
   private get isIdle(): boolean {

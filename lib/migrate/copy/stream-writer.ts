@@ -86,8 +86,7 @@ export class StreamWriter {
   /** Resolves when the connection is up or closed, or when the signal aborts. */
   async untilConnected(signal: AbortSignal): Promise<void> {
     if (this.reconnected === undefined || signal.aborted) return;
-    let onAbort = (): void => undefined;
-    const aborted = new Promise<void>((resolve) => (onAbort = resolve));
+    const { promise: aborted, resolve: onAbort } = Promise.withResolvers();
     signal.addEventListener('abort', onAbort);
     await Promise.race([this.reconnected, aborted]);
     signal.removeEventListener('abort', onAbort);
