@@ -1,5 +1,6 @@
 import type { ChannelInfo } from '../../core/reports/channel-info.js';
 import { formatBytes, formatCount } from '../../core/util/format.js';
+import { errorCodes } from '../../drivers/jetstream/connection/error-codes.js';
 import type { AccountInfo } from '../../drivers/jetstream/connection/jetstream-types.js';
 import type { NatsConnection } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { isForbidden, JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
@@ -82,7 +83,7 @@ export class StorageMonitor {
       return (await this.request(api, `STREAM.CREATE.${name}`, config)) === undefined ? undefined : false;
     } catch (error) {
       if (!(error instanceof JetStreamApiError) || error.errorCode === 0) throw error;
-      return error.errorCode === insufficientStorage;
+      return error.errorCode === errorCodes.insufficientStorage;
     }
   }
 
@@ -116,7 +117,6 @@ interface Server extends Usage {
   readonly meta_cluster?: { readonly name?: string; readonly cluster_size?: number };
 }
 
-const insufficientStorage = 10_047;
 const minProbedBytes = 1_000_000;
 const monitoringTimeoutMs = 2_000;
 

@@ -9,11 +9,18 @@ import type {
 } from '../../core/driver/waiting-stream.js';
 import { getWaitingSubject } from '../../core/options/service.js';
 import { nsPerMs, systemClock } from '../../core/util/clock.js';
+import { errorCodes } from './connection/error-codes.js';
 import { takesLastRoom } from './streams/account-quota.js';
 import { getMinAckFloor } from './ack-floor.js';
 import { rawHeaders } from './connection/vendor-internals.js';
 import { escapeName } from './escape-name.js';
-import { configurationError, getServerTimeMs, JetStreamApiError, unlessMissing } from './connection/jetstream-api.js';
+import {
+  configurationError,
+  getServerTimeMs,
+  hasErrorCode,
+  JetStreamApiError,
+  unlessMissing,
+} from './connection/jetstream-api.js';
 import type { ConsumerInfo, EventSelector, JetStreamApi, StoredEvent, StreamInfo } from './connection/jetstream-api.js';
 import type { ResolvedJetStreamOptions } from './jetstream-options.js';
 import { maxFillRatio } from './streams/own-stream-table.js';
@@ -91,7 +98,7 @@ export class JetStreamWaitingStream implements WaitingStream {
     try {
       return (await this.publish(`${this.prefix}.point`, '', `Nats-Msg-Id: ${id}`)).duplicate !== true;
     } catch (error) {
-      if (hasCode(error, duplicateInProcess)) return false;
+      if (hasErrorCode(error, errorCodes.duplicateInProcess)) return false;
       throw error;
     }
   }
@@ -151,7 +158,7 @@ export class JetStreamWaitingStream implements WaitingStream {
     try {
       due = await this.write({ ...record, retryAt: nowMs, deadLetterBy }, stored, expectRevision(revision));
     } catch (error) {
-      if (hasCode(error, ...wrongLastSequence)) return false;
+      if (hasErrorCode(error, errorCodes.wrongLastSequence, errorCodes.wrongLastSequenceConstant)) return false;
       throw error;
     }
     try {
@@ -282,14 +289,6 @@ const recordOverheadBytes = 30;
 
 /** Allows for the difference between the clocks of an instance and the server. */
 const dueSoonMs = 2_000;
-
-/** Source: nats-server 2.15.2 server/errors.json. */
-const duplicateInProcess = 10_158;
-const wrongLastSequence = [10_071, 10_164];
-
-function hasCode(error: unknown, ...codes: number[]): boolean {
-  return error instanceof JetStreamApiError && codes.includes(error.errorCode);
-}
 
 function expectRevision(revision: number): string {
   return `Nats-Expected-Last-Subject-Sequence: ${revision}`;

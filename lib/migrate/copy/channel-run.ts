@@ -1,7 +1,7 @@
 import type { Driver, DriverMessage, DriverSubscriptionRequest } from '../../core/driver/driver.js';
 import { systemClock } from '../../core/util/clock.js';
+import { errorCodes } from '../../drivers/jetstream/connection/error-codes.js';
 import type { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
-import { wrongLastSequence } from '../endpoints/fence.js';
 import { createNoReplyError, silenceMs } from './stream-writer.js';
 import type { StreamWriter } from './stream-writer.js';
 
@@ -88,7 +88,7 @@ export class ChannelRun {
     this.replyCount += 1;
     this.lastReplyAtMs = systemClock.nowMs();
     // This write was rejected only because the previous one got no ack.
-    const isConsequence = error?.errorCode === wrongLastSequence && this.replyCount < index;
+    const isConsequence = error?.errorCode === errorCodes.wrongLastSequence && this.replyCount < index;
     if (error !== undefined) this.end({ type: 'doubt', error: isConsequence ? createNoReplyError() : error });
     if (this.isOver) return;
     message.ack();

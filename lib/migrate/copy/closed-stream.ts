@@ -1,7 +1,8 @@
 import { formatShellOption } from '../../core/errors/shell-command.js';
-import { isAlreadyExists, JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
+import { errorCodes } from '../../drivers/jetstream/connection/error-codes.js';
+import { hasErrorCode, isAlreadyExists } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { toStreamName } from '../../drivers/jetstream/streams/jetstream-streams.js';
-import { clusterDefault, isPlacementError, notClustered } from '../../drivers/jetstream/streams/stream-replicas.js';
+import { clusterDefault, isPlacementError } from '../../drivers/jetstream/streams/stream-replicas.js';
 import type { ChannelLimits, Channelz } from '../../stan-monitoring/index.js';
 import type { CopiedStream } from '../endpoints/copied-stream.js';
 import {
@@ -19,7 +20,6 @@ import { estimateMaxBytes } from '../endpoints/stream-size.js';
 
 /** The server's minimum `max_age`. */
 const minAgeNs = 100_000_000;
-const maxBytesRequired = 10_113;
 
 export interface NewCopy {
   readonly channel: Channelz;
@@ -140,14 +140,14 @@ async function create(endpoints: Endpoints, wanted: NewCopy): Promise<CopiedStre
     const stream = toCopiedStream(channel.name, await jetstream.request(`STREAM.CREATE.${name}`, config));
     return isOpen ? await widenWindow(jetstream, stream) : stream;
   } catch (error) {
-    if (error instanceof JetStreamApiError && error.errorCode === maxBytesRequired)
+    if (hasErrorCode(error, errorCodes.maxBytesRequired))
       throw new MigrationError(
         'server-unfit',
         'the account requires max_bytes for each stream: start "migrate copy" again with --max-bytes',
         { cause: error },
       );
     if (replicas === undefined && isPlacementError(error)) {
-      if (error.errorCode === notClustered) return create(endpoints, { ...wanted, replicas: 1 });
+      if (error.errorCode === errorCodes.notClustered) return create(endpoints, { ...wanted, replicas: 1 });
       const advice = `provide room for ${clusterDefault} replicas, or start "migrate copy" again with --replicas 1`;
       throw new MigrationError('server-unfit', `${error.message}: ${advice}`, { cause: error });
     }

@@ -1,4 +1,5 @@
-import { JetStreamApiError, unlessMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
+import { errorCodes } from '../../drivers/jetstream/connection/error-codes.js';
+import { hasErrorCode, JetStreamApiError, unlessMissing } from '../../drivers/jetstream/connection/jetstream-api.js';
 import {
   copiedChannelKey,
   copiedToKey,
@@ -9,10 +10,6 @@ import { Numbering } from './numbering.js';
 import type { JetStreamEndpoint } from './endpoints.js';
 
 const nsPerSecond = 1_000_000_000;
-/**
- * The server returns this for a duplicate window above its limit, among other causes, and does not report the limit.
- */
-const invalidConfig = 10_052;
 
 /** The metadata keys that hold the migration's state. There is no other state. */
 export const metadataNames = {
@@ -134,7 +131,8 @@ export async function widenWindow(jetstream: JetStreamEndpoint, stream: CopiedSt
   try {
     return await updateCopiedStream(jetstream, stream, { duplicate_window: windowNs });
   } catch (error) {
-    if (!(error instanceof JetStreamApiError) || error.errorCode !== invalidConfig) throw error;
+    // The server rejects a window above its limit as invalid, and does not report the limit.
+    if (!hasErrorCode(error, errorCodes.invalidStreamConfig)) throw error;
     return stream;
   }
 }

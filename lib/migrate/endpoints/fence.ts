@@ -1,4 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import { errorCodes } from '../../drivers/jetstream/connection/error-codes.js';
 import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { rawHeaders } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { findCopiedStream } from './copied-stream.js';
@@ -7,7 +8,6 @@ import type { JetStreamEndpoint } from './endpoints.js';
 
 /** No stream reaches this sequence, so a write that expects it is rejected with the actual last sequence. */
 const impossibleSequence = Number.MAX_SAFE_INTEGER;
-export const wrongLastSequence = 10_071;
 
 /**
  * Returns the last sequence after all of the copier's in-flight writes are stored or rejected. The fence write takes
@@ -34,6 +34,6 @@ async function requestLastSequence({ connection }: JetStreamEndpoint, fence: str
   const reply = await connection.request(fence, '', { headers, timeout: 2_000 }).catch(() => undefined);
   const { error } = reply?.json<{ error?: { err_code?: number; description?: string } }>() ?? {};
   if (error === undefined) return undefined;
-  if (error.err_code === wrongLastSequence) return Number(/\d+$/.exec(error.description ?? '')?.[0]);
+  if (error.err_code === errorCodes.wrongLastSequence) return Number(/\d+$/.exec(error.description ?? '')?.[0]);
   throw new JetStreamApiError(error.description ?? 'refused', 500, error.err_code);
 }

@@ -2,6 +2,7 @@ import { errorText } from '../../../core/errors/describe.js';
 import { covers } from '../../../core/options/subject-patterns.js';
 import { classifyApiError } from './api-errors.js';
 import type { ApiErrorClass } from './api-errors.js';
+import { errorCodes } from './error-codes.js';
 import type { NatsConnection, NatsMessage } from './vendor-internals.js';
 import { escapeName } from '../escape-name.js';
 import type {
@@ -95,17 +96,22 @@ export async function unlessMissing<Found>(pending: Promise<Found>): Promise<Fou
 }
 export const isAlreadyExists = (error: unknown): boolean =>
   error instanceof JetStreamApiError && error.classification.kind === 'exists';
-/** The stream exists, but does not have the event. Source: nats-server 2.15.2 server/errors.json. */
-export const isMissingEvent = (error: unknown): boolean =>
-  error instanceof JetStreamApiError && error.errorCode === 10_037;
-/** Another stream has some of the subjects. Source: nats-server 2.15.2 server/errors.json. */
-export const isOverlap = (error: unknown): boolean => error instanceof JetStreamApiError && error.errorCode === 10_065;
+export function hasErrorCode(error: unknown, ...codes: number[]): boolean {
+  return error instanceof JetStreamApiError && codes.includes(error.errorCode);
+}
+
+/** The stream exists, but does not have the event. */
+export const isMissingEvent = (error: unknown): boolean => hasErrorCode(error, errorCodes.noMessageFound);
+/** Another stream has some of the subjects. */
+export const isOverlap = (error: unknown): boolean => hasErrorCode(error, errorCodes.subjectOverlap);
 /**
  * The stream's subjects would include the server's own, which is only allowed with `no_ack`.
  * Source: nats-server 2.15.2 server/stream.go (checkStreamCfg).
  */
 export const isTooWide = (error: unknown): boolean =>
-  error instanceof JetStreamApiError && error.errorCode === 10_052 && error.message.includes('no-ack');
+  error instanceof JetStreamApiError &&
+  error.errorCode === errorCodes.invalidStreamConfig &&
+  error.message.includes('no-ack');
 /** The user lacks the permission for the request. */
 export const isForbidden = (error: unknown): boolean =>
   error instanceof JetStreamApiError && hasName(error.cause, 'PermissionViolationError');

@@ -2,6 +2,7 @@ import { errorText } from '../../../core/errors/describe.js';
 import { covers, isPattern } from '../../../core/options/subject-patterns.js';
 import { WarningFilter } from '../../../core/util/warning-filter.js';
 import type { Reconnector } from '../../shared/reconnector.js';
+import { errorCodes } from '../connection/error-codes.js';
 import { configurationError, holds, JetStreamApiError, unlessMissing } from '../connection/jetstream-api.js';
 import type { JetStreamApi, StreamConfig, StreamInfo } from '../connection/jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';
@@ -34,8 +35,6 @@ interface Route {
   validUntilMs: number;
 }
 
-/** Source: nats-server 2.15.2 server/errors.json (JSClusterNotAvailErr). */
-const noLeader = 10_008;
 /** Upper bound of the header names, numbers and ids that the server adds on the way to the target. */
 const addedHeaderBytes = 220;
 /** Upper bound of the schedule's headers, without its subjects, and of the store's record around it. */
@@ -255,7 +254,8 @@ export class DelayedEvents {
       await purgeDelivered(this.api, later, source);
     } catch (error) {
       // It must not fail a publish, and is tried again at the next check.
-      if (error instanceof JetStreamApiError && (error.isTimeout || error.errorCode === noLeader)) return source;
+      if (error instanceof JetStreamApiError && (error.isTimeout || error.errorCode === errorCodes.clusterUnavailable))
+        return source;
       const { name } = later.config;
       const reason = `events that were already delivered pile up in "${name}": ${errorText(error)}`;
       this.warnOnce(source.pattern, configurationError(reason, `allow reading and purging "${name}"`));

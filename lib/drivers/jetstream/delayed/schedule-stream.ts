@@ -1,5 +1,6 @@
-import { configurationError, isAlreadyExists, JetStreamApiError } from '../connection/jetstream-api.js';
-import type { JetStreamApi, StreamConfig, StreamInfo } from '../connection/jetstream-api.js';
+import { errorCodes } from '../connection/error-codes.js';
+import { configurationError, hasErrorCode, isAlreadyExists } from '../connection/jetstream-api.js';
+import type { JetStreamApi, JetStreamApiError, StreamConfig, StreamInfo } from '../connection/jetstream-api.js';
 import type { ResolvedJetStreamOptions } from '../jetstream-options.js';
 import { maxFillRatio } from '../streams/own-stream-table.js';
 import { createOwnConfig } from '../streams/stream-config.js';
@@ -8,9 +9,6 @@ import { toUnsupportedError } from './server-support.js';
 
 /** An operator may give the subjects to a stream of another name. */
 const defaultName = 'later';
-
-/** Source: nats-server 2.15.2 server/errors.json (JSStreamMaxBytesRequired). */
-const maxBytesRequired = 10_113;
 
 export async function findScheduleStream(api: JetStreamApi): Promise<StreamInfo | undefined> {
   const found = await api.findStream(toScheduleSubject('any', 'id'));
@@ -47,7 +45,7 @@ export async function ensureScheduleStream(
   try {
     return await create(api, config, createStream);
   } catch (error) {
-    if (!(error instanceof JetStreamApiError) || error.errorCode !== maxBytesRequired) throw error;
+    if (!hasErrorCode(error, errorCodes.maxBytesRequired)) throw error;
     return create(api, { ...config, max_bytes: options.stream.maxBytes ?? target.max_bytes ?? -1 }, createStream);
   }
 }

@@ -3,6 +3,7 @@ import type { DriverSubscriptionRequest } from '../../../core/driver/driver.js';
 import { formatShellCommand, formatShellOption } from '../../../core/errors/shell-command.js';
 import { nsPerMs } from '../../../core/util/clock.js';
 import type { Clock } from '../../../core/util/clock.js';
+import { errorCodes } from '../connection/error-codes.js';
 import {
   holds,
   isForbidden,
@@ -33,9 +34,6 @@ const inactiveThresholdMs = 300_000;
 
 /** How long the server needs to notice that pending events have exceeded a shortened ack wait. */
 export const shortAckWaitTakesMs = 150;
-
-/** The error code for a `max_ack_pending` above the limit. Source: nats-server 2.15.2 server/errors.json. */
-const tooManyAckPending = 10_121;
 
 /** Identifies a consumer and its client. */
 export interface ConsumerTarget {
@@ -171,7 +169,7 @@ export async function putWithinLimits(
 
 /** The `max_ack_pending` limit that a rejected consumer exceeded; `undefined` for other errors. */
 export function parseAckPendingLimit(error: unknown): number | undefined {
-  if (!(error instanceof JetStreamApiError) || error.errorCode !== tooManyAckPending) return undefined;
+  if (!(error instanceof JetStreamApiError) || error.errorCode !== errorCodes.tooManyAckPending) return undefined;
   // "consumer max ack pending exceeds system limit of 20"
   const limit = Number(/\d+$/.exec(error.message)?.[0]);
   return limit > 0 ? limit : undefined;

@@ -1,6 +1,7 @@
 import type { ChannelPurpose } from '../../../core/driver/driver.js';
 import { errorText } from '../../../core/errors/describe.js';
 import { isPattern } from '../../../core/options/subject-patterns.js';
+import { errorCodes } from '../connection/error-codes.js';
 import { changeStream } from './change-stream.js';
 import type { StreamChangeHost } from './change-stream.js';
 import { hasForeignSources } from './delayed-subjects.js';
@@ -31,9 +32,6 @@ export type { KnownStream } from './stream-cache.js';
 
 /** A permanent error: the subject has no stream, and none may be created. */
 const noStreamStatus = 404;
-
-/** Source: nats-server 2.15.2 server/errors.json (JSStreamInvalidConfigF). */
-const invalidConfig = 10_052;
 
 /** The metadata key, on streams and consumers, for the stage of a migration from STAN. */
 export const stageKey = 'nestjs-stan.stage';
@@ -399,7 +397,7 @@ export class JetStreamStreams {
       if (updated.allow_msg_ttl === true) return;
     } catch (error) {
       // Early releases of nats-server 2.11 accept the setting only for new streams.
-      if (!(error instanceof JetStreamApiError) || error.errorCode !== invalidConfig) throw error;
+      if (!(error instanceof JetStreamApiError) || error.errorCode !== errorCodes.invalidStreamConfig) throw error;
       const advice = 'upgrade the server to 2.12 or later, or recreate the stream with allow_msg_ttl';
       throw configurationError(`the stream "${name}" ignores ttlMs, and cannot be changed: ${error.message}`, advice);
     }

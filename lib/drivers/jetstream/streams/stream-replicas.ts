@@ -1,4 +1,5 @@
 import { SubscribeFailedError } from '../../../core/errors/connection.js';
+import { errorCodes } from '../connection/error-codes.js';
 import type { StreamChangeHost } from './change-stream.js';
 import { mayLoseEventsInScaleUp } from '../connection/server-version.js';
 import type { StreamDifference } from './existing-stream.js';
@@ -33,7 +34,7 @@ export class StreamReplicas {
     } catch (error) {
       if (replicas === 1 || !isPlacementError(error)) throw error;
       // Through a leaf node or a domain, only this error shows that JetStream is not clustered.
-      if (error.errorCode === notClustered) return this.api.createStream({ ...config, num_replicas: 1 });
+      if (error.errorCode === errorCodes.notClustered) return this.api.createStream({ ...config, num_replicas: 1 });
       const advice =
         `a new stream gets ${replicas} replicas by default, so provide as many servers and room for it, or set the ` +
         'option replicas, as in jetstream({ stream: { replicas: 1 } })';
@@ -76,9 +77,6 @@ export class StreamReplicas {
 
 export const clusterDefault = 3;
 
-/** Source: nats-server 2.15.2 server/errors.json (JSStreamReplicasNotSupportedErr). */
-export const notClustered = 10_074;
-
 /** The errors that fewer replicas may avoid: too few servers, too little storage, or the account's limits. */
 const placementErrors: ReadonlySet<number> = new Set([
   10_002,
@@ -86,7 +84,7 @@ const placementErrors: ReadonlySet<number> = new Set([
   10_023,
   10_027,
   10_047,
-  notClustered,
+  errorCodes.notClustered,
   10_120,
   10_122,
 ]);
