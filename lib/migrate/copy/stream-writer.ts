@@ -7,6 +7,7 @@ import { JetStreamWire } from '../../drivers/jetstream/connection/outbound-comma
 import type { NatsConnection, NatsMessage } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { rawHeaders, getProtocol } from '../../drivers/jetstream/connection/vendor-internals.js';
 import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
+import type { PubAck } from '../../drivers/jetstream/streams/ack-source.js';
 import { watchForbidden } from '../preflight/forbidden-subjects.js';
 
 /** Called once per write, without an error if the event is stored or is a duplicate. */
@@ -18,11 +19,6 @@ const zero = 0x30;
  * (processJetStreamMsg).
  */
 const storedStart = Buffer.from('{"stream":');
-
-interface PubAck {
-  readonly seq?: number;
-  readonly error?: { readonly code?: number; readonly err_code?: number; readonly description?: string };
-}
 
 /**
  * Pipelines ordered writes to any number of streams over one connection. It never retries: the caller handles errors.

@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { errorCodes } from '../../drivers/jetstream/connection/error-codes.js';
 import { JetStreamApiError } from '../../drivers/jetstream/connection/jetstream-api.js';
 import { rawHeaders } from '../../drivers/jetstream/connection/vendor-internals.js';
+import type { PubAck } from '../../drivers/jetstream/streams/ack-source.js';
 import { findCopiedStream } from './copied-stream.js';
 import type { CopiedStream } from './copied-stream.js';
 import type { JetStreamEndpoint } from './endpoints.js';
@@ -32,7 +33,7 @@ export async function readLastSequenceAfterFence(
 async function requestLastSequence({ connection }: JetStreamEndpoint, fence: string): Promise<number | undefined> {
   const headers = rawHeaders(`NATS/1.0\r\nNats-Expected-Last-Sequence: ${impossibleSequence}\r\n\r\n`);
   const reply = await connection.request(fence, '', { headers, timeout: 2_000 }).catch(() => undefined);
-  const { error } = reply?.json<{ error?: { err_code?: number; description?: string } }>() ?? {};
+  const { error } = reply?.json<PubAck>() ?? {};
   if (error === undefined) return undefined;
   if (error.err_code === errorCodes.wrongLastSequence) return Number(/\d+$/.exec(error.description ?? '')?.[0]);
   throw new JetStreamApiError(error.description ?? 'refused', 500, error.err_code);

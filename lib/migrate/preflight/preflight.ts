@@ -164,9 +164,7 @@ async function countConsumers(
   stream: string,
   wanted: readonly ConsumerScope[],
 ): Promise<number> {
-  const found = await unlessMissing(
-    jetStream.request<{ readonly state: { readonly consumer_count: number } }>(`STREAM.INFO.${stream}`),
-  );
+  const found = await unlessMissing(jetStream.api.streamInfo(stream));
   // It has not been copied yet.
   if (found === undefined) return wanted.length;
   let count = found.state.consumer_count;
