@@ -422,6 +422,21 @@ describePages('docs/guide', {
       expect(endpoint.update).not.toHaveBeenCalled();
     });
 
+    it('waits after a 429, and disables the endpoint after three failures', async () => {
+      const statuses = [429];
+      const fetch = mockFetch(() => statuses.shift() ?? 503);
+      const endpoint = { findUniqueOrThrow: async () => ({ url: 'https://acme.example' }), update: vi.fn() };
+      const module = Test.createTestingModule({ imports: [WebhooksModule] });
+      const harness = await startModule(module.overrideProvider(PrismaService).useValue({ endpoint }));
+      await harness.emit('webhook.due', { id: '1', customerId: 'acme', body: {} });
+      await harness.failed('webhook.due');
+      await harness.advance('2h');
+
+      await harness.emitted('hooks:dead');
+      expect(fetch).toHaveBeenCalledTimes(4);
+      expect(endpoint.update).toHaveBeenCalledOnce();
+    });
+
     it('sends a webhook whose id is the number 0', async () => {
       const fetch = mockFetch(() => 200);
       const endpoint = { findUniqueOrThrow: async () => ({ url: 'https://acme.example' }) };
