@@ -57,6 +57,9 @@ const otherSections = {
 /** Listed with their defaults only: they mirror the settings of the real servers. */
 const brokerTypes = { StanBrokerOptions: '', BrokerLimits: 'limits.' };
 
+/** Listed with their defaults only: each is named after the member of the context that it sets. */
+const contextTypes = { StanContextOptions: '' };
+
 /** Results of functions, variants of listed types, and Nest's usual fields of async modules. */
 const unlistedTypes = /^(Resolved|Broadcast|DurableQueue|ContractHandler|WaitForFact|StanModule)|AsyncOptions$/;
 
@@ -114,6 +117,15 @@ const explainedElsewhere = {
   singleActive:
     'Lets only one instance handle events while the others [stand by](delivery.md#singleactive), which extends the order of `lane` to the whole service. Needs JetStream 2.11 or later, a durable queue group, and `lane` or `concurrency: 1`. In a queue group, a `lane` without `version` needs an explicit `true` or `false`.',
   id: 'The [event id](../guide/publishing.md#event-id-key-and-headers), a non-empty string.',
+  key: 'The [entity that the event is about](../guide/publishing.md#event-id-key-and-headers), a non-empty string.',
+  every: 'Due at `from` plus each multiple of this interval, [in the calendar of `timeZone`](outbox.md#due-times).',
+  maxPendingPublishBytes:
+    'The size of the buffer for pending publishes, including those in flight. When it is full, a publish is rejected at once. Each counts as its payload and headers plus at least 256 bytes. With small events, a full buffer takes up to twice this much memory.',
+  imports: 'Modules whose providers the guards or the factory inject.',
+  traceUrl:
+    '[Links events and dead letters to their traces](../operations/dashboard.md#link-to-traces), as their `traceUrl`.',
+  existing:
+    "What to do if an existing stream differs from `stream` or `declare`. `'keep'` logs the differences. `'update'` raises limits and adds subjects, but [never lowers a limit](../operations/jetstream.md), and excludes `streams: 'require'`.",
   delayMs: '[Delays the event](../guide/delayed-events.md). Not with `at`.',
   at: 'Like `delayMs`, with a date.',
   ttlMs: 'The [time to live](scheduling.md#delayed-events).',
@@ -134,6 +146,7 @@ const introductions = {
     'A failed run is repeated within its delivery, after a delay. If that delay would take more than three quarters of the remaining ack wait, the event waits for its redelivery instead.',
   StanBroker: 'The API documentation of `StanBrokerOptions` describes these options, shown here with their defaults:',
   'Event stores': '`schema` and `migrate` are for Postgres, `prefix` and `lockWaitMs` for MongoDB.',
+  StanContextOptions: 'Each sets the [matching member of the context](../guide/handling-events.md#the-context):',
   StanAdmin: 'It also takes `servers`, `driver`, `clusterId`, `clientId` and `connection`.',
 };
 
@@ -148,7 +161,9 @@ const exported = new Map(
     .map((symbol) => [symbol.name, symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol]),
 );
 
-const listedTypes = new Set(Object.values({ ...serviceSections, ...otherSections, brokerTypes }).flatMap(Object.keys));
+const listedTypes = new Set(
+  Object.values({ ...serviceSections, ...otherSections, brokerTypes, contextTypes }).flatMap(Object.keys),
+);
 const remainingTypes = [...exported.keys()].filter(
   (name) => name.endsWith('Options') && !listedTypes.has(name) && !unlistedTypes.test(name),
 );
@@ -168,6 +183,7 @@ const text = [
   ...Object.entries(serviceSections).flatMap(([heading, types]) => describeSection(heading, types, formatHeadings)),
   ...Object.entries(otherSections).flatMap(([heading, types]) => describeSection(heading, types, formatList)),
   ...describeSection('StanBroker', brokerTypes, formatNames),
+  ...describeSection('StanContextOptions', contextTypes, formatNames),
   ...remainingTypes.flatMap((name) => describeSection(name, { [name]: '' }, formatList)),
 ]
   .filter(Boolean)
