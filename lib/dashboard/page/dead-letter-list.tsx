@@ -113,7 +113,7 @@ function useShownEntry(
   const newest = useResource<DeadLetterDetails>(
     isLinked || shown === undefined ? undefined : 'dead-letters/entry',
     { ...queue, queue: shown?.queue, sequence: shown?.sequence },
-    { polls: false },
+    { polls: 'untilLoaded' },
   );
   return { shown, entry: isLinked ? linked : newest, isLinked };
 }

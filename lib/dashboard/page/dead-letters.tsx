@@ -101,7 +101,7 @@ function QueueView({ queue, filters }: { queue: Queue; filters: Filters }): VNod
   const linked = useResource<DeadLetterDetails>(
     sequence === undefined ? undefined : 'dead-letters/entry',
     { ...queue, queue: filters['in'] ?? queue.queue, sequence },
-    { polls: false },
+    { polls: 'untilLoaded' },
   );
   const lastGroup = useRef<string | undefined>(undefined);
   if (state !== 'open') return <DeadLetterList queue={queue} filters={filters} linked={linked} />;

@@ -16,8 +16,8 @@ export const RefreshContext = createContext({ isRefreshing: true, revision: 0 })
 const refreshMs = 5_000;
 
 interface ResourceOptions {
-  /** @defaultValue true */
-  readonly polls?: boolean;
+  /** With `'untilLoaded'`, only a failed request is repeated, as while a queue is being indexed. @defaultValue true */
+  readonly polls?: boolean | 'untilLoaded';
   readonly everyMs?: number;
   /** While it returns true, polling does not change the data. */
   readonly isHeld?: () => boolean;
@@ -34,26 +34,30 @@ export function useResource<Data>(
   const [state, setState] = useState<{ path?: string; data?: Data | undefined; error?: ApiError }>({});
   const [reloads, setReloads] = useState(0);
   const isPolling = useRef(false);
-  isPolling.current = polls && isRefreshing;
+  isPolling.current = polls !== false && isRefreshing;
 
   useEffect(() => {
     if (path === undefined) return undefined;
     let isCurrent = true;
+    let isDone = polls === false;
     let timer: number | undefined;
     const load = async (isPoll: boolean): Promise<void> => {
       const isWanted = (): boolean =>
         isCurrent && (!isPoll || (isPolling.current && !document.hidden && isHeld?.() !== true));
       try {
         const data = isWanted() ? await get<Data>(path) : undefined;
-        if (data !== undefined && isWanted()) setState({ path, data });
+        if (data !== undefined && isWanted()) {
+          setState({ path, data });
+          isDone = polls !== true;
+        }
       } catch (failure) {
         const error = failure as ApiError;
         if (isCurrent) setState((last) => ({ path, data: last.path === path ? last.data : undefined, error }));
       }
-      if (isCurrent && polls) timer = window.setTimeout(() => void load(true), everyMs);
+      if (isCurrent && !isDone) timer = window.setTimeout(() => void load(true), everyMs);
     };
     const reloadIfVisible = (): void => {
-      if (isPolling.current && !document.hidden) setReloads((count) => count + 1);
+      if (isPolling.current && !isDone && !document.hidden) setReloads((count) => count + 1);
     };
     void load(false);
     document.addEventListener('visibilitychange', reloadIfVisible);

@@ -66,6 +66,19 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
     };
   }
 
+  it('repeats the request for a dead letter until its queue is indexed, and then no more', async () => {
+    const { page, card, go, listQueries, pollUntil } = await openList('state=all', { items: [item(9), item(8)] });
+    const entryRoute = '**/api/dead-letters/entry?*';
+    await page.route(entryRoute, (route) => route.fulfill({ status: 503, json: { message: 'still being indexed' } }));
+    await go('state=all&sequence=8');
+    await shows(card, /could not be loaded. Still being indexed/);
+    await page.unroute(entryRoute);
+    await pollUntil(/Dead letter 8/);
+    const requests = await listQueries('dead-letters/entry');
+    await page.clock.fastForward(10_000);
+    expect(await listQueries('dead-letters/entry')).toEqual(requests);
+  });
+
   it('describes a group and pages through it, but ignores a cursor that was not made for it', async () => {
     const { card, server, go, listQueries } = await openList('cursor=3', { items: [item(9), item(8)], next: '8' });
     await shows(card, /^Error: boom Mail.send on paid .*first at .*Event id .*Newest 2 of 5 Older Dead letter 9 /i);
