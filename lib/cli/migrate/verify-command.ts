@@ -10,7 +10,6 @@ import { printJson } from '../shared/output.js';
 import { exitCodes } from '../shared/program.js';
 import type { EndpointFlags } from './endpoint-flags.js';
 import { withInterruptibleEndpoints } from './endpoint-flags.js';
-import {} from './format.js';
 import type { NextSteps } from './next-steps.js';
 import { isMoveOver } from './suggest-next-step.js';
 
