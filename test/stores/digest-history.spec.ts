@@ -83,10 +83,10 @@ function itWorksBesideLastRelease(
 
     for (const [version, writer] of [old, current, current, old, current].entries()) {
       await writer.apply(version);
-      for (const reader of [old, current]) {
-        expect(await reader.listReused(version + 1, 'updated')).toEqual([]);
+      for (const reader of [old, current]) expect(await reader.listReused(version + 1, 'updated')).toEqual([]);
+      // 3.0.0 ignores the digests of later releases.
+      for (const reader of [writer, current])
         expect(await reader.listReused(version + 1, 'updated', 'another payload')).toContain(version);
-      }
     }
     expect(await current.listReused(5, 'deleted')).toEqual([0, 1, 2, 3, 4]);
   });
@@ -99,7 +99,7 @@ function useEntity(
   mode: 'every' | 'latest' = 'every',
 ) {
   const toEntity = (version: number, subject = 'updated', payload = `payload ${version}`) => {
-    const digest = computeDigest(version, { subject, headerText: '', data: Buffer.from(payload) });
+    const digest = computeDigest(version, { subject, headerText: '', data: Buffer.from(payload) }, undefined, mode);
     return {
       consumer: 'orders',
       stream: mode,

@@ -3,7 +3,6 @@
  * after a restore, and the oldest, which a reused key meets first. Each store extends it in the write that advances the version.
  */
 
-/** 2.0 splits the whole text at colons, and so compares the first digest alone. */
 export const digestSeparator = ': ';
 
 /** How many of the latest digests are kept besides the oldest. */
