@@ -17,9 +17,7 @@ export async function openDatabase(library, url, schema) {
     ...db,
     async createStore() {
       const stores = await import('nestjs-stan/postgres');
-      // `fromPg()` takes the option itself.
-      const prepare = isPipelined && name !== 'pg' ? { prepare: true } : {};
-      return new stores.PostgresEventStore(db.createAdapter(stores), { schema, ...prepare });
+      return new stores.PostgresEventStore(db.createAdapter(stores), { schema, prepare: isPipelined });
     },
     async createOrders() {
       await db.pool.query(`CREATE SCHEMA ${schema}`);
@@ -47,7 +45,7 @@ function openPg(url, config) {
     isPipelined ? { name: names.getOrInsert(text, `statement ${names.size}`), text } : text;
   return {
     pool,
-    createAdapter: ({ fromPg }) => fromPg(pool, { prepare: isPipelined }),
+    createAdapter: ({ fromPg }) => fromPg(pool),
     sendBoth,
     toStatement,
     async transaction(work) {

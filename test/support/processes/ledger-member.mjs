@@ -59,7 +59,7 @@ StanEventPattern(input, options)(...method, Object.getOwnPropertyDescriptor(...m
 Controller()(Orders);
 
 const pool = new pg.Pool({ connectionString: databaseUrl, max: 8, pipeline });
-const store = new PostgresEventStore(fromPg(pool, { prepare }));
+const store = new PostgresEventStore(fromPg(pool), { prepare });
 const stan = StanModule.forRoot({ service, servers: url, clusterId, driver, store, outbox: true });
 class AppModule {}
 Module({ imports: [stan], controllers: [Orders] })(AppModule);

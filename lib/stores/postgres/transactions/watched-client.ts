@@ -47,6 +47,11 @@ export class WatchedClient {
     return known.pool === undefined ? known.sendOrRefuse(args, send) : send(args);
   }
 
+  /** Whether the value is a client of an adapter's pool. */
+  static isPooled(value: unknown): value is { query(text: string, values: unknown[]): Promise<unknown> } {
+    return watched.get(value as object)?.pool !== undefined;
+  }
+
   private static of(client: object): WatchedClient {
     return watched.getOrInsertComputed(client, () => new WatchedClient(client as Queryable));
   }
