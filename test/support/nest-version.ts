@@ -1,11 +1,12 @@
 import { Server } from '@nestjs/microservices';
-import { join } from 'node:path';
-import { readVersion } from '../../lib/core/errors/installed-version.js';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { versionAbove } from '../../lib/core/errors/installed-version.js';
 
-const app = join(process.env['TEST_DEPENDENCIES'] ?? import.meta.dirname, 'package.json');
+const installed = createRequire(join(process.env['TEST_DEPENDENCIES'] ?? import.meta.dirname, 'package.json'));
 
 /** The version of a package in this run, which scripts/test-versions.mjs may have replaced. */
-export const getInstalledVersion = (name: string): string => readVersion(name, app)!;
+export const getInstalledVersion = (name: string): string => versionAbove(dirname(installed.resolve(name)), name)!;
 
 export const nestVersion = getInstalledVersion('@nestjs/microservices');
 export const nestMajor = Number.parseInt(nestVersion, 10);

@@ -1,7 +1,8 @@
 import { spawn } from 'node:child_process';
 import { cpSync, mkdtempSync } from 'node:fs';
-import { join } from 'node:path';
-import { readVersion } from '../../lib/core/errors/installed-version.js';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { versionAbove } from '../../lib/core/errors/installed-version.js';
 import type { BrokerRow } from './brokers.js';
 import { cleanUpAfterTest, showWhenTestFails } from './cleanup.js';
 import { bundleProgram } from './processes/bundle.js';
@@ -104,7 +105,7 @@ export async function startServiceProcess(options: ServiceProcessOptions): Promi
     { what: `${options.clientId} to listen`, timeoutMs: 90_000 },
   );
   return {
-    nestVersion: readVersion('@nestjs/microservices', nestUrl),
+    nestVersion: versionAbove(dirname(fileURLToPath(nestUrl)), '@nestjs/microservices'),
     started,
     done,
     facts,

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
-import { createRequire, findPackageJSON } from 'node:module';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
 
 /**
  * The version of an installed package, resolved through the packages in `via`. `undefined` if it cannot be read, as in
@@ -7,18 +8,28 @@ import { createRequire, findPackageJSON } from 'node:module';
  */
 export function installedVersion(name: string, via: readonly string[] = []): string | undefined {
   try {
-    // Unlike findPackageJSON(), resolve() follows the links by which pnpm gives a package its dependencies.
-    return readVersion(
-      name,
-      via.reduce((from, next) => createRequire(from).resolve(next), import.meta.url),
-    );
+    const entryPoint = [...via, name].reduce((from, next) => createRequire(from).resolve(next), import.meta.url);
+    return versionAbove(dirname(entryPoint), name);
   } catch {
     return undefined;
   }
 }
 
-/** The version of the package that `file` gets if it imports `name`. Throws if there is none. */
-export function readVersion(name: string, file: string): string | undefined {
-  const manifest = readFileSync(findPackageJSON(name, file) ?? '', 'utf8');
-  return (JSON.parse(manifest) as { readonly version?: string }).version;
+/**
+ * Many packages do not export their package.json, so this searches upward from the entry point. Node's `findPackageJSON()`
+ * finds nothing under Yarn's Plug'n'Play.
+ */
+export function versionAbove(folder: string, name: string): string | undefined {
+  const found = readPackage(join(folder, 'package.json'));
+  if (found?.name === name) return found.version;
+  const parent = dirname(folder);
+  return parent === folder ? undefined : versionAbove(parent, name);
+}
+
+function readPackage(path: string): { readonly name?: string; readonly version?: string } | undefined {
+  try {
+    return JSON.parse(readFileSync(path, 'utf8')) as { name?: string; version?: string };
+  } catch {
+    return undefined;
+  }
 }
