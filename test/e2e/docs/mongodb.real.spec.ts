@@ -51,7 +51,8 @@ describeWithMongo('the pages on MongoDB', () => {
 
     await harness.emit('payment:received', { orderId: id, amount: 20 }, { id: 'payment-1' });
     await harness.failed('payment:received');
-    await harness.advance('31s');
+    // The checklist's timeoutMs lengthens the ack wait.
+    await harness.advance('2m');
     await harness.acked('payment:received');
     await harness.emit('payment:received', { orderId: id, amount: 20 }, { id: 'payment-1' });
     await harness.acked('payment:received', (_, { sequence }) => sequence === 2);
