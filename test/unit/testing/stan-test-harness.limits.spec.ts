@@ -55,6 +55,17 @@ describe('advance()', () => {
   });
 
   it.each([
+    ['rateLimit', { rateLimit: { perSecond: 0.1 } }],
+    ['perKey', { perKey: { key: String, perSecond: 0.1 } }],
+  ])('extends the ack wait of events that wait longer for perSecond of %s', async (_name, options) => {
+    const { harness } = await startHooks({ ...options, ackWaitMs: 6_000 }, undefined, true);
+    for (let count = 0; count < 3; count += 1) await harness.emit('due', 'acme');
+    await harness.advance('1m');
+    expect(harness.facts('handled', 'due')).toHaveLength(3);
+    expect(harness.facts('redelivered', 'due')).toEqual([]);
+  });
+
+  it.each([
     ['rateLimit', { rateLimit: { perSecond: 10 } }, 1],
     ['perKey with a numeric key', { perKey: { key: (id) => id, perSecond: 10 } }, 1],
     ['rateLimit in two instances', { rateLimit: { perSecond: 10 } }, 2],

@@ -40,11 +40,12 @@ export class ExtendableAckWait extends AckWaitPolicy {
   ) {
     super(setup);
     const { options, clock, allowsLongRuns = false, isCronJob = false } = setup;
-    const { timeoutMs, backoffMs, singleActive, ackWaitMs } = options;
+    const { timeoutMs, backoffMs, singleActive, ackWaitMs, rateLimit, perKey } = options;
     this.keepsRuns =
       allowsLongRuns || isCronJob || acksOnStart(options) || (timeoutMs ?? backoffMs ?? singleActive) !== undefined;
-    const isPunctual = timeoutMs !== undefined;
-    const intervalMs = Math.min(ackWaitMs / extensionsPerAckWait, isPunctual ? maxIntervalMs : Infinity);
+    const intervalMs = Math.min(ackWaitMs / extensionsPerAckWait, timeoutMs === undefined ? Infinity : maxIntervalMs);
+    // A test's clock would jump to the end of the job, or to the next run of a rate, and so past the ack wait.
+    const isPunctual = timeoutMs !== undefined || typeof rateLimit === 'object' || perKey?.perSecond !== undefined;
     this.extensions = new PeriodicTask({ clock, intervalMs, isPunctual, run: () => this.extendAll() });
     this.surplusChecks = new PeriodicTask({ clock, intervalMs: surplusCheckMs, run: () => this.releaseSurplus() });
   }
