@@ -1,3 +1,4 @@
+// @module-tag gate-on-jetstream
 // @module-tag starts-first
 import { execFile, fork } from 'node:child_process';
 import { once } from 'node:events';
