@@ -29,7 +29,7 @@ export class EventMask {
     if (redact === undefined || text === undefined || text === '') return text;
     if (redact.hidesPayloads || values === undefined) return hiddenError;
     // Names come first, since a hidden value may be the word by which another is recognized.
-    return values.replace(redact.error(text));
+    return values.replace(redact.error(text), true);
   }
 
   /** A hidden key becomes its alias, which keeps rows apart and which actions accept. */

@@ -48,7 +48,9 @@ function findRemoved(stored: unknown, shown: unknown): unknown[] {
   for (const [before, after] of pairs) {
     if (toText(before) !== undefined && toText(before) === toText(after)) continue;
     if (typeof before === 'string' && typeof after === 'string')
-      removed.push(findReplaced(before, after) ?? findReplaced(unescape(before), unescape(after)) ?? [before]);
+      removed.push(
+        findReplaced(before, after) ?? findReplaced(unescape(before), unescape(after)) ?? findMissing(before, after),
+      );
     else if (typeof after !== 'object' || after === null || toText(before) !== undefined) removed.push([before]);
     else for (const [name, field] of listFields(before)) pairs.push([field, Reflect.get(after, name)]);
   }
@@ -69,3 +71,13 @@ function findReplaced(stored: string, shown: string): string[] | undefined {
   }
   return parts;
 }
+
+/** For a hook with markers of its own: the phrases of `stored` that `shown` lacks, such as the cells of a CSV column. */
+function findMissing(stored: string, shown: string): string[] {
+  const kept = new Set(shown.match(words));
+  const rest = stored.replace(words, (word) => (kept.has(word) ? '\n' : word));
+  return rest === stored ? [stored] : rest.split(separators);
+}
+
+const words = /[^\s,;|"'=&<>]+/g;
+const separators = /[\t\r\n,;|"'=&<>]+/;

@@ -8,6 +8,8 @@ const toBytes = (data: unknown) => Buffer.from(JSON.stringify(data));
 const createHookView = (redact: (text: string) => string) =>
   new EventView({ payload: (data) => Buffer.from(redact(data.toString())), headers: (headers) => headers }, Infinity);
 
+const orderId = '0b9c6a52-6f0e-4d0c-9d53-3f4c1b7e8a21';
+
 describe('the mask of an event', () => {
   const street = 'a very long secret that the database cuts off';
   it.each([
@@ -27,6 +29,11 @@ describe('the mask of an event', () => {
     [{ copy: 'xkqz', authorization: { token: 'xkqz' } }, 'no xkqz', 'no #'],
     [{ copy: 'xkqz', token: 'xkqz', authorization: { reference: 'xkqz' } }, 'no xkqz', 'no #'],
     [{ copy: 'xkqz', tokens: ['xkqz'] }, 'no xkqz', 'no #'],
+    [{ password: 'hunter2hunter' }, 'params: ann,hunter2h', 'params: ann,#'],
+    [{ password: 'hunter2hunter' }, 'ann,hunt… (200 characters)', 'ann,#… (200 characters)'],
+    [{ password: 'hunter2hunter' }, 'ann,hunter2; caused by a hunt of', 'ann,#; caused by a hunt of'],
+    [{ user: 'ann', password: 'ann123' }, 'ann123 is wrong for ann', '# is wrong for ann'],
+    [{ orderId, idempotencyToken: `${orderId}-1` }, `${orderId}-1 of ${orderId}`, `# of ${orderId}`],
     [{ secretKind: 'token' }, 'token=hunter2', '#=#'],
     [{ tokenCount: 1, hasPassword: true, name: 'Ann' }, 'Ann has 1 true friend', 'Ann has 1 true friend'],
   ])('for the payload %j, turns %j into %j', (data, error, shown) => {
@@ -58,6 +65,8 @@ describe('the mask of an event', () => {
     ['an omitted field', '{"list":[{"iban":"DE02"}],"id":"o-17"}', '{"list":[{}],"id":"o-17"}'],
     ['an omitted object', '{"bank":{"iban":"DE02","reference":"o-17"},"id":"o-17"}', '{"id":"o-17"}'],
     ['a part of a text', 'o-17;DE02;10', 'o-17;[redacted];10'],
+    ['stars in a text', 'o-17;DE02;10\no-18;DE03;20', 'o-17;****;10\no-18;****;20'],
+    ['stars in a string', '{"note":"pay o-17 to DE02 now"}', '{"note":"pay o-17 to **02 now"}'],
   ])('hides only what a hook has removed with %s', (_, stored, shown) => {
     const mask = createHookView(() => shown).mask(Buffer.from(stored));
     expect(mask.error('DE02 of o-17')).toBe('[redacted] of o-17');
@@ -84,6 +93,25 @@ describe('the payload of an event', () => {
   it('has a hidden value in none of its other fields', () => {
     const { text } = view.payload(Buffer.from('{"id":"ann@x.de","email":"ann@x.de","total":19.90}'));
     expect(text).toBe('{"id":"[redacted]","email":"[redacted]","total":19.90}');
+  });
+
+  it.each([
+    [{ orderId, authorization: { reference: `${orderId}/1` } }, 'orderId'],
+    [{ paidAt: '2027-01-09T10:00:05Z', tokenIssuedAt: '2027-01-09T10:00:01Z' }, 'paidAt'],
+  ])('of %j shows %s, although a hidden value starts like it', (data, name) => {
+    expect(JSON.parse(view.payload(toBytes(data)).text)[name]).toBe(Reflect.get(data, name));
+  });
+
+  it('hides a shortened copy of a hidden value', () => {
+    const { text } = view.payload(toBytes({ token: orderId, log: `${orderId.slice(0, 30)}...` }));
+    expect(JSON.parse(text).log).toBe('[redacted]...');
+  });
+
+  it('shows what a hook has left of a text', () => {
+    const { text } = createHookView((csv) => csv.replace('DE02', '***')).payload(
+      Buffer.from('id;name;iban\n7;Ann;DE02'),
+    );
+    expect(text).toBe('id;name;iban\n7;Ann;***');
   });
 
   it('has no hidden value if it is a dead letter or the marker of an edited replay', () => {
