@@ -1,7 +1,14 @@
 import { AdminError } from '../../core/errors/admin.js';
 import { isObject } from '../../core/options/rules.js';
 import type { EventView } from '../shared/event-view.js';
-import { isExactNumber, isTooDeepToPrint, listValues, parseExactly, stringifyExactly } from '../shared/exact-json.js';
+import {
+  isExactNumber,
+  isTooDeepToPrint,
+  listFields,
+  listValues,
+  parseExactly,
+  stringifyExactly,
+} from '../shared/exact-json.js';
 import { findSyntaxError, removeWhitespace } from '../shared/json-text.js';
 import { readPayload } from '../shared/payload.js';
 import { redacted } from '../shared/secret-values.js';
@@ -73,6 +80,8 @@ function merge(edited: unknown, shown: unknown, stored: unknown, path: Path, sta
   const isList = Array.isArray(edited) && Array.isArray(shown) && Array.isArray(stored) && !isEqual(shown, stored);
   if (isList && keepsPositions(edited, shown) && shown.length === stored.length)
     return edited.map((_item, index) => mergeAt(String(index)));
+  if (isList && edited.length > 0 && hasOmissions(shown, stored))
+    reject(`redact leaves out parts of ${describePath(path)}, so this edit would lose them; ${useStoredBytes}`);
   const marker = listWords(edited).find((word) => state.markers.has(word));
   if (marker === undefined) return edited;
   return reject(
@@ -90,6 +99,12 @@ function keepsPositions(edited: readonly unknown[], shown: readonly unknown[]): 
   return edited.length === shown.length && !edited.some(hasMoved);
 }
 
+/** Whether a hook has left out a field or an item, so that no marker stands for it. */
+function hasOmissions(shown: unknown, stored: unknown): boolean {
+  if (!Array.isArray(shown) && !isRecord(shown)) return shown === undefined;
+  return listFields(stored).some(([name, field]) => hasOmissions(getAt(shown, [name]), field));
+}
+
 /** What redaction has written in place of hidden values: `[redacted]`, or a hook's own marker, such as `***`. */
 function findMarkers(stored: unknown, shown: unknown): Set<string> {
   return new Set(listWords(shown)).difference(new Set(listWords(stored))).add(redacted);
@@ -102,8 +117,10 @@ function listWords(json: unknown): string[] {
 }
 
 function describeIncomplete(reason: string): string {
-  return `the payload is not shown as JSON, and ${reason}, so an edit would lose data; use "edit", or the command dead-letters replay --edit`;
+  return `the payload is not shown as JSON, and ${reason}, so an edit would lose data; ${useStoredBytes}`;
 }
+
+const useStoredBytes = 'use "edit", or the command dead-letters replay --edit';
 
 function getAt(value: unknown, path: Path): unknown {
   return path.reduce<unknown>(

@@ -32,6 +32,14 @@ it('keeps a field that the option redact leaves out', () => {
 });
 
 it.each([
+  ['a field of its items', '[{"n":1,"iban":"DE02"},{"n":2,"iban":"DE03"}]', '{"n":1},', ''],
+  ['its last items', '[{"n":1},{"n":2},{"n":3}]', '1', '4'],
+])('rejects an edit of a list that would lose what the option redact leaves out: %s', (_, stored, from, to) => {
+  const view = new EventView({ payload: () => Buffer.from('[{"n":1},{"n":2}]'), headers: (all) => all }, Infinity);
+  expect(() => edit(stored, from, to, view)).toThrow('redact leaves out parts of the payload');
+});
+
+it.each([
   ['an unexpected token', '{"a":1}', '1', '\n  x', /line 2, column 3 \(position 8\)/],
   ['a decimal comma', '{"a":1}', '1', '19,90', /line 1, column 9 /],
   ['a missing end', '{"a":1}', '1}', '', /line 1, column 6 /],
