@@ -166,7 +166,7 @@ function Rows({ queue, group, list, page: { items }, shown }: PageProps & { show
   const columns = [
     ...(info.readOnly ? [] : ['_Select']),
     ...['Dead letter', 'Failed', 'Event'],
-    ...(hasOneCause ? ['Event id', '>Deliveries', '>Size'] : ['Error', 'State']),
+    ...(hasOneCause ? ['Event id', '>Attempts used', '>Size'] : ['Error', 'State']),
   ];
   return (
     <Table label="Table of dead letters" columns={columns}>
@@ -230,7 +230,7 @@ function Cells({ item, queue, isInGroup }: { item: DeadLetterSummary; queue: Que
           <td class="mono cut id fill line" title={item.eventId}>
             {item.eventId ?? '–'}
           </td>
-          <td class="num" data-label="Deliveries">
+          <td class="num" data-label="Attempts used">
             {formatNumber(item.deliveries)}
           </td>
           <td class="num">{formatBytes(item.bytes)}</td>

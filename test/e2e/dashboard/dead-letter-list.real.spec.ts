@@ -162,7 +162,7 @@ describe.skipIf(missingChromium)(withSkipReason("the dashboard's list of dead le
     const fields = { subject: 'ticket:updated', eventSequence: 1_248, eventId: randomUUID(), bytes: 1_200 };
     const { page, card } = await openList('', { items: [item(9, fields)] });
     await page.setViewportSize({ width: 1_300, height: 900 });
-    await shows(card, /Event id Deliveries Size/i);
+    await shows(card, /Event id Attempts used Size/i);
     expect(await card.locator('.scroll').evaluate((table) => table.scrollWidth - table.clientWidth)).toBe(0);
   });
 

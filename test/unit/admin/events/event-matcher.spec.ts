@@ -21,6 +21,7 @@ it.each([
   ['grid[0][1]=2', true],
   ['tags[0]=new', true],
   ['items.length=4', true],
+  ['items=C', true],
   ['items.sku=C', false],
   ['items[0].sku=B', false],
   ['items[0]=C', false],
