@@ -436,6 +436,25 @@ describe('the TransactionHost of a failed run', () => {
     expect(await read()).toEqual([]);
   });
 
+  it('refuses a late write inside a function, which the text does not show', async () => {
+    const { dataSource, host, inRun, insert, read } = await failOnce();
+    const book = postgres.schema();
+    await dataSource.query(`CREATE FUNCTION ${book}() RETURNS void LANGUAGE sql AS $$ ${insert('booked')} $$`);
+    const send = (text: string) => host.tx.query(text);
+    for (const [command, text] of [
+      ['SELECT', `/* ledger */ select ${book}()`],
+      ['WITH', `WITH booked AS (SELECT ${book}()) TABLE booked`],
+      ['DO', `DO $$ BEGIN ${insert('block')}; END $$`],
+    ] as const)
+      await expect(inRun(() => send(text))).rejects.toMatchObject({ ...refusal, command });
+    await expect(inRun(() => send('SELECT 1 / 0'))).rejects.toMatchObject({ code: '22012' });
+    expect(await read()).toEqual([]);
+
+    await inRun(() => host.withoutTransaction(() => send(`SELECT ${book}()`)));
+    await inRun(() => allowOutsideWrites(() => send(`SELECT ${book}()`)));
+    expect(await read()).toEqual(['booked', 'booked']);
+  });
+
   it('lets a branch read during the rollback', async () => {
     const { branched } = await failOnce({
       branch: (host) => new Promise((resolve) => setImmediate(() => resolve(select(host)))),

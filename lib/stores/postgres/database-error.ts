@@ -29,6 +29,9 @@ export function toDatabaseError(error: unknown, statement: string): DatabaseErro
 /** `in_failed_sql_transaction` */
 export const failedTransaction = '25P02';
 
+/** `read_only_sql_transaction` */
+export const readOnlyTransaction = '25006';
+
 export const serializationFailure = '40001';
 
 /** A serialization failure and `deadlock_detected`. Prisma reports both as P2034. */

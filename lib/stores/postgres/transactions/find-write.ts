@@ -15,6 +15,12 @@ export function* findWrites(text: string): Generator<Write> {
   }
 }
 
+/** The command of a statement that shows no write, but may run code that writes, as `SELECT book()` does. */
+export function findCaller(text: string): string | undefined {
+  const [, command] = /^[\s(]*(select|with|do|execute)\b/i.exec(text.replace(tokenPattern, blankOut)) ?? [];
+  return findWrites(text).next().done === true ? command?.toUpperCase() : undefined;
+}
+
 /** Whether a name in `names` is that table. A name without a schema matches in every schema. */
 export function isListed(table: string, names: readonly string[]): boolean {
   const qualified = table.replace(/"([^"]*)"|[^"]+/g, (part, quoted?: string) => quoted ?? part.toLowerCase());

@@ -1,4 +1,6 @@
+import { ignoreRejection } from '../../../core/errors/describe.js';
 import { afterRealTime, systemClock } from '../../../core/util/clock.js';
+import { readOnlyTransaction } from '../database-error.js';
 import type { TransactionTracker } from './transaction-tracker.js';
 import { beginPattern } from './find-write.js';
 import { findPipeline, PipelinedTransaction } from './pipelining.js';
@@ -102,6 +104,9 @@ export class WatchedClient {
     const refusal = watch?.check(text, this.client, this.pool);
     this.statements += 1;
     if (refusal === undefined) {
+      const refuse = watch?.checkHiddenWrite(getStatementText(args[0]), this.pool);
+      if (refuse !== undefined && !this.isInTransaction())
+        return respondWith(args, (statement) => this.sendReadOnly(statement, send, refuse));
       // No release of another pool's client is seen, so its transaction ends with the statement.
       if (this.hasBegun) this.hasBegun = this.pool !== undefined || !endPattern.test(text);
       else this.hasBegun = beginPattern.test(text);
@@ -109,6 +114,23 @@ export class WatchedClient {
     }
     if (refusal.command === 'BEGIN' && this.statements === 1 && this.isPgPool) this.discardIfForgotten();
     return respondWith(args, () => Promise.reject(refusal));
+  }
+
+  private async sendReadOnly(args: unknown[], send: Send, refuse: () => Error): Promise<unknown> {
+    try {
+      await send(['BEGIN READ ONLY']);
+      return await send(args);
+    } catch (error) {
+      throw (error as { readonly code?: unknown }).code === readOnlyTransaction ? refuse() : error;
+    } finally {
+      // After a `query_timeout`, the transaction would stay open for the client's next user.
+      await (send(['COMMIT']) as Promise<unknown>).catch(() => ignoreRejection(this.client.end?.()));
+    }
+  }
+
+  private isInTransaction(): boolean {
+    const status = this.client.getTransactionStatus?.();
+    return status === undefined ? this.hasBegun : status === 'T' || status === 'E';
   }
 
   /** Drizzle, like much hand-written code, never releases a client whose BEGIN has failed. */
@@ -125,10 +147,8 @@ export class WatchedClient {
   /** The watched handler that is sending a statement, unless this is the client of its own transaction. */
   private findForeignHandler(): WriteWatch | undefined {
     const watch = getActiveWatch();
-    const status = this.client.getTransactionStatus?.();
-    const isInTransaction = status === undefined ? this.hasBegun : status === 'T' || status === 'E';
     // A pipelined transaction sends statements before the reply to its BEGIN.
-    if (!isInTransaction && findPipeline(this.client) === undefined) this.begunBy = watch;
+    if (!this.isInTransaction() && findPipeline(this.client) === undefined) this.begunBy = watch;
     // A PrismaClient that no adapter has sends the statements of several transactions in the async context of one of them.
     return watch === this.begunBy && watch?.tracker !== this.owner ? watch : undefined;
   }
@@ -158,5 +178,6 @@ type Send = (args: unknown[]) => unknown;
 
 interface Queryable extends PipelineClient {
   query(...args: unknown[]): unknown;
+  end?(): Promise<void>;
   release?: (destroy: boolean) => void;
 }
