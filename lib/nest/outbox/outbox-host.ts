@@ -48,6 +48,11 @@ export class OutboxHost {
     return this.opened?.monitor.problems ?? [];
   }
 
+  /** Whether `prepareInTransaction()` has nothing left to do. */
+  get isReady(): boolean {
+    return this.isPrepared && this.setup.databaseClock.isSynchronized;
+  }
+
   /** Creates or checks the tables, and starts the relay. */
   async start(): Promise<void> {
     await waitForPrepare(this.prepare(), (text) => this.logger.warn(text));

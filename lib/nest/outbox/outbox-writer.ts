@@ -1,5 +1,6 @@
 import type { NewSchedule } from '../../core/cron/outbox-scheduler.js';
 import { NoTransactionError } from '../../core/errors/delivery.js';
+import { ignoreRejection } from '../../core/errors/describe.js';
 import { isObject } from '../../core/options/rules.js';
 import type { EncodedEvent } from '../../core/publishing/publisher.js';
 import type { OutboxCallQueue } from '../../core/store/outbox-call-queue.js';
@@ -8,6 +9,7 @@ import { findOutboxIds } from '../../core/store/outbox-ids.js';
 import type { OutboxIds } from '../../core/store/outbox-ids.js';
 import { endedMs } from '../../core/store/outbox-schedules.js';
 import type { NewOutboxEvent } from '../../core/store/outbox-store.js';
+import { isPromise } from '../../core/util/is-promise.js';
 import type { OutboxHost } from './outbox-host.js';
 
 /** Runs one call of `StanOutbox` in a transaction of the app, after the earlier calls on that transaction. */
@@ -24,15 +26,17 @@ export class OutboxWriter {
   }
 
   /** Stores the events and schedules once they are encoded, and resolves with their final ids. */
-  add(encoding: Promise<AddedEvents>): Promise<AddedEvents> {
+  add(encodings: readonly [Encoding, ...Encoding[]]): Promise<AddedEvents> {
+    const { host, tx } = this;
+    const pending = encodings.some(isPromise) ? Promise.all(encodings) : undefined;
     // It is awaited only after earlier calls, and must not count as unhandled until then.
-    encoding.catch(() => undefined);
-    const ids = findOutboxIds(this.tx);
+    if (pending !== undefined) ignoreRejection(pending);
+    const ids = findOutboxIds(tx);
     return this.inCallOrder(async () => {
-      const [first, ...rest] = await encoding;
-      const encoded = [this.withDefaultId(first, ids), ...rest.map((event) => this.withDefaultId(event, ids))] as const;
-      const [{ subject }] = encoded;
-      await this.host.prepareInTransaction(this.tx, subject);
+      const encoded = pending === undefined ? (encodings as AddedEvents) : await pending;
+      if (ids !== undefined) for (const event of encoded) this.deriveId(event, ids);
+      const { subject } = encoded[0];
+      if (!host.isReady) await host.prepareInTransaction(tx, subject);
       const schedules = encoded.flatMap(({ schedule }) => schedule ?? []);
       if (schedules.length > 0) await this.saveSchedules(subject, schedules);
       const events = encoded.filter(({ schedule }) => schedule === undefined).map((event) => this.toNewEvent(event));
@@ -110,21 +114,27 @@ export class OutboxWriter {
   private async writeEvents(subject: string, events: readonly NewOutboxEvent[]): Promise<void> {
     const { tx, queue } = this;
     const { store, relay } = this.host.open();
-    const write = async (statement: () => Promise<unknown> | undefined): Promise<void> => {
-      this.assertSameTransaction(subject);
-      const transaction = await statement();
+    const watch = (transaction: unknown): void => {
       if (transaction !== undefined) relay.watch(transaction);
     };
-    if (events.length > 1 && store.addMany !== undefined) await write(() => store.addMany?.(tx, events, queue));
-    else for (const event of events) await write(() => store.add(tx, event, queue));
+    if (events.length > 1 && store.addMany !== undefined) {
+      this.assertSameTransaction(subject);
+      watch(await store.addMany(tx, events, queue));
+    } else {
+      for (const event of events) {
+        this.assertSameTransaction(subject);
+        watch(await store.add(tx, event, queue));
+      }
+    }
     for (const { addedAtMs } of events) this.host.stopClockAt(addedAtMs);
   }
 
   /** A derived id depends on the payload, which is encoded after the headers, so it replaces the random one there. */
-  private withDefaultId(event: AddedEvent, ids: OutboxIds | undefined): AddedEvent {
-    if (ids === undefined || event.hasOwnId) return event;
+  private deriveId(event: AddedEvent, ids: OutboxIds): void {
+    if (event.hasOwnId) return;
     const id = ids.next(this.host.setup.service, event);
-    return { ...event, id, headerText: event.headerText.replace(event.id, id) };
+    event.headerText = event.headerText.replace(event.id, id);
+    event.id = id;
   }
 
   private toNewEvent({ subject, id, key, headerText, payload, atMs, hasDate, ttlMs }: EncodedEvent): NewOutboxEvent {
@@ -143,7 +153,12 @@ export class OutboxWriter {
   }
 }
 
-export interface AddedEvent extends EncodedEvent {
+/** A promise if the event is invalid, is a schedule, or has an asynchronous schema or serializer. */
+export type Encoding = AddedEvent | Promise<AddedEvent>;
+
+interface AddedEvent extends EncodedEvent {
+  id: string;
+  headerText: string;
   /** Set if it has `cron` or `every`. */
   readonly schedule?: NewSchedule;
 }
