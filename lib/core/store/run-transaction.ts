@@ -1,6 +1,7 @@
 import { isUnfinished } from '../errors/delivery.js';
 import type { UnfinishedHandlerError } from '../errors/delivery.js';
 import { TransactionRolledBackError } from '../errors/stores-and-tools.js';
+import { isPromise } from '../util/is-promise.js';
 import { withOutboxCalls } from './outbox-calls.js';
 
 /**
@@ -48,8 +49,8 @@ export function runTransaction<Tx, T>(
     const onResolved = async (): Promise<T> => {
       const hasEndedEarly = isRunning;
       const result = await attempt;
-      if (attempt === undefined || !((await lifecycle?.isCommitted?.()) ?? !hasEndedEarly))
-        throw new TransactionRolledBackError();
+      const seen = attempt === undefined ? false : lifecycle?.isCommitted?.();
+      if (!((isPromise(seen) ? await seen : seen) ?? !hasEndedEarly)) throw new TransactionRolledBackError();
       return result as T;
     };
     const onRejected = async (error: unknown): Promise<never> => {

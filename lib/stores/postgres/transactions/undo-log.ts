@@ -35,18 +35,18 @@ export class UndoLog<Tx> {
   /**
    * Runs `work` in the transaction `tx`, and adds the store's writes to `writes`.
    * @param endSession - called if `work` fails while a statement may still be running
-   * @param onGone - called if `work` fails and the transaction's connection is lost
    */
   async during<T>(
     tx: Tx,
     writes: TrackedWrites,
     work: (tx: Tx) => Promise<T>,
     endSession: (info: TransactionInfo) => Promise<void>,
-    onGone: () => void,
   ): Promise<T> {
     this.open.set(tx, writes);
     try {
-      return await work(tx);
+      const result = await work(tx);
+      writes.isDone = true;
+      return result;
     } catch (error) {
       const { info, tracker } = writes;
       if (info === undefined) throw error;
@@ -62,7 +62,7 @@ export class UndoLog<Tx> {
       const [row = {}] = await withStoreTimeout(() => rows).catch(async (cause: unknown) => {
         // The statement is queued behind an open cursor, or behind a statement that the work has not awaited.
         if (cause instanceof StoreTimeoutError) tracker?.abandon(error);
-        else if (isConnectionGone(cause)) onGone();
+        else if (isConnectionGone(cause)) writes.isGone = true;
         if (tracker?.isAbandoned === true) void endSession(info);
         // An aborted transaction is idle, and will be rolled back entirely. Any other may be busy, and its ROLLBACK time out.
         else if ((cause as DatabaseError).code !== failedTransaction) await endSession(info);
@@ -80,7 +80,12 @@ export class UndoLog<Tx> {
 export class TrackedWrites {
   readonly tracker: TransactionTracker | undefined;
   info: TransactionInfo | undefined;
+  readonly begunAtMs = performance.now();
+  /** Whether the work has returned. */
+  isDone = false;
   hasFailed = false;
+  /** Whether the work has failed, and the transaction's connection is lost. */
+  isGone = false;
   isFoundCommitted = false;
   /** Run in this order, so an event is parked again before the version is decremented, which marks it as due. */
   readonly undo: Statement[] = [];
