@@ -20,10 +20,15 @@ const [valid, invalid] = ['order.changed', 'not a subject'];
 const invalidSubject = { code: 'STAN_INVALID_SUBJECT' };
 
 /** With a mock for the client there is no relay, so the events stay in the store. */
-async function openOutbox(store: StanEventStore): Promise<StanOutbox> {
+async function createApp(store: StanEventStore) {
   const imports = [StanModule.forRoot({ service: 'orders', store, outbox: true })];
   const app = await Test.createTestingModule({ imports }).overrideProvider(ClientStan).useValue({}).compile();
   cleanUpAfterTest(() => app.close());
+  return app;
+}
+
+async function openOutbox(store: StanEventStore): Promise<StanOutbox> {
+  const app = await createApp(store);
   return (await app.init()).get(StanOutbox);
 }
 
@@ -164,4 +169,14 @@ describe('a transaction on Postgres', () => {
   });
 });
 
-describeWithMongo('a transaction on MongoDB', () => declareTests(listMongoDatabases(useMongo())));
+describeWithMongo('a transaction on MongoDB', () => {
+  const databases = listMongoDatabases(useMongo());
+  declareTests(databases);
+
+  it("commits an event that is added before the app's start", async () => {
+    const { store } = await Object.values(databases)[0]();
+    const outbox = (await createApp(store)).get(StanOutbox);
+    await store.transaction((tx) => outbox.add(tx, valid, {}));
+    expect(await outbox.stats()).toMatchObject({ waiting: 1 });
+  });
+});

@@ -89,7 +89,7 @@ export class OutboxHost {
 
   /** The transaction that `tx` stands for at this moment. */
   identify(tx: unknown): unknown {
-    return this.opened?.store.identify?.(tx) ?? resolveTransaction(tx);
+    return this.open().store.identify?.(tx) ?? resolveTransaction(tx);
   }
 
   /** Prepares the outbox if the app has not started yet. It uses `tx`, since the pool may have no second connection. */

@@ -28,6 +28,7 @@ export class OutboxWriter {
   /** Stores the events and schedules once they are encoded, and resolves with their final ids. */
   add(encodings: readonly [Encoding, ...Encoding[]]): Promise<AddedEvents> {
     const { host, tx } = this;
+    // eslint-disable-next-line @typescript-eslint/await-thenable -- only some of them may be promises
     const pending = encodings.some(isPromise) ? Promise.all(encodings) : undefined;
     // It is awaited only after earlier calls, and must not count as unhandled until then.
     if (pending !== undefined) ignoreRejection(pending);
