@@ -8,7 +8,7 @@ import { launchChromium, missingChromium, shows, withSkipReason } from '../../su
 import { eventually, latch } from '../../support/wait.js';
 import type { RunningShop } from './npm-start.js';
 import { ask, startShopProcess } from './npm-start.js';
-import { create, fault, lane, openPageOf, pressed } from './shop-page.js';
+import { create, fault, lane, openPageOf, openPageWithTicket, pressed } from './shop-page.js';
 
 describe.skipIf(missingChromium)(withSkipReason('feedback on the page'), () => {
   let browser: Browser;
@@ -22,13 +22,7 @@ describe.skipIf(missingChromium)(withSkipReason('feedback on the page'), () => {
   }, 120_000);
   afterAll(() => Promise.all([browser.close(), shop.remove()]));
 
-  async function openWithTicket(title: string, price = 10) {
-    const page = await openPageOf(browser, shop);
-    await create(page, title, price);
-    const ticket = page.locator('#tickets tbody tr', { hasText: title });
-    await shows(ticket, /v0.*v0/);
-    return { page, ticket, order: page.locator('#orders tbody tr', { hasText: title }) };
-  }
+  const openWithTicket = (title: string, price = 10) => openPageWithTicket(browser, shop, title, price);
 
   async function poison(page: Page, instance: string) {
     await fault(page, instance, 'Poison').click();

@@ -8,7 +8,7 @@ import { cleanUpAfterTest } from '../../support/cleanup.js';
 import { eventually } from '../../support/wait.js';
 import type { RunningShop } from './npm-start.js';
 import { startShopProcess } from './npm-start.js';
-import { create, fault, lane, openPageOf, pressed } from './shop-page.js';
+import { create, fault, lane, openPageOf, openPageWithTicket, pressed } from './shop-page.js';
 
 describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), () => {
   let browser: Browser;
@@ -25,23 +25,18 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     return { status: response.status, body: JSON.parse(await response.text()) };
   }
 
-  /** Opens the page, and creates a ticket that both services know. */
-  async function openWithTicket(title: string, price: number) {
-    const page = await openPageOf(browser, shop);
-    await create(page, title, price);
-    const ticket = page.locator('#tickets tbody tr', { hasText: title });
-    await shows(ticket, /v0.*v0/);
-    return { page, ticket, order: page.locator('#orders tbody tr', { hasText: title }) };
+  const openWithTicket = (title: string, price: number) => openPageWithTicket(browser, shop, title, price);
+
+  async function switchOn(page: Page, name: string, instance = 'orders-1') {
+    await fault(page, instance, name).click();
+    await pressed(fault(page, instance, name));
+    cleanUpAfterTest(() => send('PATCH', `instances/${instance}/faults`, { slowMs: 0, poison: false, twice: false }));
   }
 
-  async function switchOn(page: Page, name: string) {
-    await fault(page, 'orders-1', name).click();
-    await pressed(fault(page, 'orders-1', name));
-    cleanUpAfterTest(() => send('PATCH', 'instances/orders-1/faults', { slowMs: 0, poison: false, twice: false }));
-  }
-
+  // The first test, since only an empty shop offers the examples.
   it('has one effect for a double click on Add three examples, Create or Order', async () => {
-    const page = await openPageOf(browser, await startShopProcess());
+    const page = await openPageOf(browser, shop);
+    await page.getByLabel('New orders expire after').selectOption('15 minutes');
     const posts: string[] = [];
     page.on('request', (request) => request.method() === 'POST' && posts.push(new URL(request.url()).pathname));
     await page.getByRole('button', { name: 'Add three examples' }).dblclick();
@@ -51,8 +46,7 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
     const ticket = page.locator('#tickets tbody tr', { hasText: 'Ballet' }).first();
     await shows(ticket, /v0.*v0/);
     // The ticket looks free until the slow service has reserved it.
-    await fault(page, 'tickets-1', 'Slow').click();
-    await pressed(fault(page, 'tickets-1', 'Slow'));
+    await switchOn(page, 'Slow', 'tickets-1');
     await ticket.getByRole('button', { name: 'Order' }).dblclick();
     await shows(page.locator('#orders'), /Ballet/);
     expect(await ticket.getByRole('button', { name: 'Order' }).isDisabled()).toBe(true);
@@ -61,7 +55,7 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
   });
 
   it('keeps an order paid after a double click on Pay in a narrow window, and shows the sale', async () => {
-    const { page, ticket, order } = await openWithTicket('Concert', 20);
+    const { page, ticket, order } = await openWithTicket('Gala', 20);
     await page.setViewportSize({ width: 390, height: 800 });
     await ticket.getByRole('button', { name: 'Order' }).click();
     await order.getByRole('button', { name: 'Pay' }).dblclick({ delay: 150 });
@@ -72,7 +66,7 @@ describe.skipIf(missingChromium)(withSkipReason('money and state on the page'), 
   });
 
   it('refuses an order while the service orders has an older price than the page', async () => {
-    const { page, ticket, order } = await openWithTicket('Opera', 10);
+    const { page, ticket, order } = await openWithTicket('Premiere', 10);
     // Slow keeps the copy behind for only 2 s, which a busy machine may need for the next click.
     await switchOn(page, 'Poison');
     await ticket.getByLabel('New price').fill('99');

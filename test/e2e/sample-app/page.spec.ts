@@ -6,7 +6,7 @@ import { launchChromium, missingChromium, shows, withSkipReason } from '../../su
 import { eventually } from '../../support/wait.js';
 import type { RunningShop } from './npm-start.js';
 import { startShopProcess } from './npm-start.js';
-import { create, fault, lane, openPageOf, pressed } from './shop-page.js';
+import { create, fault, lane, openPageOf, openPageWithTicket, pressed } from './shop-page.js';
 
 describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   let browser: Browser;
@@ -45,10 +45,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   });
 
   it('shows a failing handler, a duplicate and a killed instance, and loses no event', async () => {
-    const page = await openPage();
-    await create(page, 'Opera', 80);
-    const ticket = page.locator('#tickets tbody tr', { hasText: 'Opera' });
-    await shows(ticket, /v0.*v0/);
+    const { page, ticket } = await openPageWithTicket(browser, shop, 'Opera', 80);
 
     await fault(page, 'tickets-1', 'Twice').click();
     await pressed(fault(page, 'tickets-1', 'Twice'));
@@ -76,11 +73,8 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   });
 
   it('expires an unpaid order and frees its ticket, and shows a paid one as sold', async () => {
-    const page = await openPage();
-    await create(page, 'Circus', 15);
-    const ticket = page.locator('#tickets tbody tr', { hasText: 'Circus' });
+    const { page, ticket } = await openPageWithTicket(browser, shop, 'Circus', 15);
     const newestOrder = page.locator('#orders tbody tr', { hasText: 'Circus' }).first();
-    await shows(ticket, /v0.*v0/);
 
     await page.getByLabel('New orders expire after').selectOption('5 seconds');
     await ticket.getByRole('button', { name: 'Order' }).click();
@@ -97,10 +91,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   });
 
   it('links to the dashboard, which lists a poison event as a dead letter, and applies it and the parked event behind it on replay', async () => {
-    const page = await openPage();
-    await create(page, 'Cinema', 10);
-    const ticket = page.locator('#tickets tbody tr', { hasText: 'Cinema' });
-    await shows(ticket, /v0.*v0/);
+    const { page, ticket } = await openPageWithTicket(browser, shop, 'Cinema', 10);
 
     await fault(page, 'orders-1', 'Poison').click();
     await pressed(fault(page, 'orders-1', 'Poison'));
@@ -167,10 +158,7 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
   });
 
   it('shows how far each service is behind, and that it catches up', async () => {
-    const page = await openPage();
-    await create(page, 'Musical', 60);
-    const ticket = page.locator('#tickets tbody tr', { hasText: 'Musical' });
-    await shows(ticket, /v0.*v0/);
+    const { page, ticket } = await openPageWithTicket(browser, shop, 'Musical', 60);
     const lag = page.locator('#lag');
     await shows(lag, /still to be handled: tickets 0, orders 0\./);
 
@@ -200,18 +188,6 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(trace.locator('#entries'), /orders-1 \S+ v0 applied/);
   });
 
-  it('greys out stale data when the shop stops, and does not reopen the closed error', async () => {
-    const own = await startShopProcess();
-    const page = await openPage(own);
-    own.signal('SIGINT');
-    await page.getByRole('status').getByText('connection lost').waitFor();
-    expect(await page.evaluate('getComputedStyle(document.querySelector("main")).filter')).toBe('grayscale(1)');
-    await page.getByRole('button', { name: 'Close' }).click();
-    for (let attempt = 1; attempt <= 2; attempt += 1)
-      await page.waitForEvent('requestfailed', (request) => request.url().endsWith('/api/flow'));
-    expect(await page.locator('#problem').isVisible()).toBe(false);
-  });
-
   it('shows a readable error for an invalid request', async () => {
     const page = await openPage();
     await page.route('**/api/tickets', (route) =>
@@ -224,5 +200,18 @@ describe.skipIf(missingChromium)(withSkipReason('the page'), () => {
     await shows(page.getByRole('alert'), /give the ticket a title/);
     await page.getByRole('button', { name: 'Slow' }).first().click();
     await expect.poll(() => page.locator('#problem').isVisible()).toBe(false);
+  });
+
+  // The last test, since it stops the shared shop.
+  it('greys out stale data when the shop stops, and does not reopen the closed error', async () => {
+    const page = await openPage();
+    shop.signal('SIGINT');
+    await page.getByRole('status').getByText('connection lost').waitFor();
+    expect(await page.evaluate('getComputedStyle(document.querySelector("main")).filter')).toBe('grayscale(1)');
+    await page.getByRole('button', { name: 'Close' }).click();
+    for (let attempt = 1; attempt <= 2; attempt += 1)
+      await page.waitForEvent('requestfailed', (request) => request.url().endsWith('/api/flow'));
+    expect(await page.locator('#problem').isVisible()).toBe(false);
+    await shop.ended();
   });
 });
