@@ -69,7 +69,7 @@ describe('outbox schedules on Postgres', () => {
     const countReads = `SELECT sum(pg_stat_get_xact_tuples_returned(oid)) AS count FROM pg_class
                          WHERE relnamespace = CAST('${schema}' AS regnamespace)`;
     const query: typeof sql.query = async (tx, text, values) => {
-      if (!text.includes('due_at <=')) return sql.query(tx, text, values);
+      if (!/due_at <=|next_due_at/.test(text)) return sql.query(tx, text, values);
       const [before] = await sql.query(tx, countReads, []);
       const rows = await sql.query(tx, text, values);
       const [after] = await sql.query(tx, countReads, []);
@@ -89,18 +89,28 @@ describe('outbox schedules on Postgres', () => {
     );
     await postgres.pool.query(`ANALYZE ${schema}.outbox`);
     await outbox.stats(1_000);
+    await outbox.round((round) => round.inspect('a', []));
     await outbox.round((round) => round.sweep(1_000, 250).then(() => round.fireSchedules!(1_000, 250, async () => [])));
     expect(readCount).toBeLessThan(20);
     await outbox.stats(2_000);
     expect(readCount).toBeGreaterThanOrEqual(2_000);
   });
 
-  it('add no statement to a sweep while none is due', async () => {
-    const sql = fromPg(postgres.pool);
-    const query = vi.fn<typeof sql.query>((...args) => sql.query(...args));
-    const options = { schema: postgres.schema() };
-    const store = new PostgresEventStore({ transaction: (work) => sql.transaction(work), query }, options);
-    await expectNoExtraQuery(store, () => query.mock.calls.length);
+  it("count towards the next due time that a round reports, like the service's delayed events", async () => {
+    const store = new PostgresEventStore(fromPg(postgres.pool), { schema: postgres.schema() });
+    await store.prepare();
+    const [outbox, other] = ['reports', 'other'].map((service) => store.openOutbox(service, () => undefined));
+    await outbox.prepare();
+    const event = { subject: 'report', id: 'a', headerText: '', payload: Buffer.alloc(0), ttlMs: undefined };
+    const delay = (to: typeof outbox, dueAtMs: number) =>
+      store.transaction((tx) => to.add(tx, { ...event, key: undefined, addedAtMs: dueAtMs, dueAtMs }));
+    const getNextDueTime = async () => (await outbox.round((round) => round.inspect('a', []))).nextDueAtMs;
+    await delay(other, 1_000);
+    expect(await getNextDueTime()).toBe(Infinity);
+    await store.transaction((tx) => outbox.schedules!.save(tx, [{ ...event, dueAtMs: 3_000 }]));
+    expect(await getNextDueTime()).toBe(3_000);
+    await delay(outbox, 2_000);
+    expect(await getNextDueTime()).toBe(2_000);
   });
 });
 

@@ -3,8 +3,7 @@ import { storeTimeoutMs } from '../../../core/store/store-timeout.js';
 import { toArrayLiteral } from '../array-parameters.js';
 import type { Query } from '../transactions/background-sql.js';
 import { locked, quoted } from '../migrations.js';
-import { OutboxRoundSql, toPositions } from './outbox-round-sql.js';
-import { toStoredEvent, toTransactionIds } from './outbox-round.js';
+import { rowRef, toPositions, toStoredEvent, toTransactionIds } from './outbox-round.js';
 import { getCells } from '../rows.js';
 
 /**
@@ -63,25 +62,19 @@ export async function canRunQuickRound(query: Query, schema: string): Promise<bo
 
 /**
  * Creates the optional function `outbox_round` if the role may. It is never replaced, since other releases may be calling it, so
- * a change to its behaviour needs a new name.
+ * a change to its behaviour needs a new name. For that reason it shares no statement with the full round.
  *
  * It returns the events, then a row whose first two columns are the lease and the ended transactions. Its settings have the same
  * reasons as `roundSettings`. Its plans are cached, perhaps while the table is empty and sorting it looks cheap.
+ * Its read checks for refused events again, since another relay may have stored one meanwhile. Its delete may scan a whole backlog
+ * before Postgres 17, but a relay with a backlog runs full rounds.
  *
  * A running statement cannot set its own `statement_timeout`. Before Postgres 17, which has `transaction_timeout`, the server
  * therefore limits only the waits for locks. The function reads at most one window, and the relay has its own time limit.
  */
 export function quickRoundStatement(schema: string): string {
   const name = quoted(schema);
-  const sql = new OutboxRoundSql(name, 'p_service');
-  const read = sql.read({
-    exceptRefs: 'p_except_refs',
-    exceptPositions: 'p_except_positions',
-    // Another relay may have stored a refusal since the first check.
-    condition: `NOT ${sql.hasRefused}`,
-    limit: 'p_limit',
-    maxBytes: 'p_max_bytes',
-  });
+  const [events, leases] = [`${name}.outbox`, `${name}.outbox_relays`];
   return locked(`IF to_regproc('${name}.outbox_round') IS NULL
     AND has_schema_privilege('${schema}', 'CREATE')
     AND current_setting('plan_cache_mode', true) IS NOT NULL
@@ -111,21 +104,55 @@ export function quickRoundStatement(schema: string): string {
         ignored := set_config('transaction_timeout', '${storeTimeoutMs}', true);
       END IF;
 
-      ${sql.inspect('p_owner', 'p_transactions')} INTO state;
+      SELECT array_to_string(ARRAY(
+               SELECT id FROM unnest(p_transactions) AS id
+                WHERE txid_visible_in_snapshot(id, txid_current_snapshot())), ' ') AS ended,
+             CASE WHEN lease.owner = p_owner THEN 1 ELSE (
+               SELECT 1 FROM ${events} AS event WHERE service = p_service AND due_at IS NULL ORDER BY position LIMIT 1) END AS ready,
+             CASE WHEN lease.owner IS NULL THEN 'free' WHEN lease.owner = p_owner THEN 'mine' ELSE 'other' END AS lease,
+             CAST(extract(epoch FROM lease.until - clock_timestamp()) * 1000 AS int) AS left_ms,
+             CAST(EXISTS (SELECT 1 FROM ${events} WHERE service = p_service AND error IS NOT NULL) AS int) AS refused
+        FROM (SELECT 1) AS one
+        LEFT JOIN ${leases} AS lease ON lease.service = p_service AND lease.until > clock_timestamp()
+        INTO state;
       IF state.refused = 1 THEN
         RETURN;
       END IF;
       IF (state.lease = 'free' AND state.ready = 1) OR (state.lease = 'mine' AND state.left_ms < p_renew_below_ms) THEN
-        ${sql.acquireLease('p_owner', 'p_lease_ms')} INTO ignored;
+        WITH updated AS (
+          UPDATE ${leases} SET owner = p_owner, until = clock_timestamp() + CAST(p_lease_ms AS int) * interval '1 millisecond'
+           WHERE service = (
+             SELECT service FROM ${leases} WHERE service = p_service AND (owner = p_owner OR until <= clock_timestamp())
+                FOR UPDATE SKIP LOCKED)
+          RETURNING 1 AS acquired),
+        inserted AS (
+          INSERT INTO ${leases} (service, owner, until)
+          SELECT CAST(p_service AS text), CAST(p_owner AS text),
+                 clock_timestamp() + CAST(p_lease_ms AS int) * interval '1 millisecond'
+           WHERE NOT EXISTS (SELECT 1 FROM ${leases} WHERE service = p_service)
+              ON CONFLICT DO NOTHING
+          RETURNING 1 AS acquired)
+        SELECT acquired FROM updated UNION ALL SELECT acquired FROM inserted INTO ignored;
         state.lease := CASE WHEN FOUND THEN 'mine' ELSE 'other' END;
       END IF;
       IF p_acked_refs <> '{}' THEN
-        ${sql.remove('p_acked_refs', 'p_acked_positions')};
+        DELETE FROM ${events} AS event
+         WHERE service = p_service AND due_at IS NULL AND position = ANY (p_acked_positions)
+           AND (${rowRef} IN (SELECT unnest(p_acked_refs))) IS TRUE;
       END IF;
       IF state.lease = 'mine' THEN
-        RETURN QUERY ${read};
+        RETURN QUERY
+          SELECT ${rowRef} AS ref, ':' || subject AS subject, ':' || key AS key, headers, payload, ttl_ms, refusals FROM (
+            SELECT *, sum(octet_length(payload)) OVER (ORDER BY position) - octet_length(payload) AS bytes_before FROM (
+              SELECT * FROM ${events} AS event
+               WHERE service = p_service AND due_at IS NULL
+                 AND (position NOT IN (SELECT unnest(p_except_positions)) OR ${rowRef} NOT IN (SELECT unnest(p_except_refs)))
+                 AND NOT EXISTS (SELECT 1 FROM ${events} WHERE service = p_service AND error IS NOT NULL)
+               ORDER BY position LIMIT p_limit) AS batch) AS sized
+           WHERE bytes_before < CAST(p_max_bytes AS bigint) ORDER BY position;
         IF NOT FOUND AND p_except_refs = '{}' THEN
-          ${sql.releaseLease('p_owner')};
+          UPDATE ${leases} SET until = '-infinity'
+           WHERE service = (SELECT service FROM ${leases} WHERE service = p_service AND owner = p_owner FOR UPDATE SKIP LOCKED);
           state.lease := 'free';
         END IF;
       END IF;
