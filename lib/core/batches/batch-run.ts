@@ -21,9 +21,9 @@ export class BatchRun {
   /** The inbox ids that this run has added. */
   readonly records: InboxRecord[] = [];
   /** Items that a failed write has spoiled, with its error. */
-  readonly staleItems = new Map<unknown, unknown>();
+  staleItems: Map<unknown, unknown> | undefined;
   /** By batch, the size of the largest write that may contain this run's items. */
-  private readonly maxSizes: Map<object, number>;
+  private maxSizes: ReadonlyMap<object, number> | undefined;
   /** Reruns that did not make a write smaller. */
   private repeats: number;
   private needsRerun = false;
@@ -42,7 +42,7 @@ export class BatchRun {
     private readonly context: { readonly isAwaited: boolean },
     previous?: BatchRun,
   ) {
-    this.maxSizes = new Map(previous?.maxSizes);
+    this.maxSizes = previous?.maxSizes;
     this.repeats = previous?.repeats ?? 0;
   }
 
@@ -96,7 +96,7 @@ export class BatchRun {
   }
 
   getMaxSize(batch: object): number {
-    return this.maxSizes.get(batch) ?? Infinity;
+    return this.maxSizes?.get(batch) ?? Infinity;
   }
 
   /**
@@ -104,7 +104,7 @@ export class BatchRun {
    * if the handler has run too often without getting closer to the item that fails.
    */
   requestRerun(batch: object, maxSize: number): BatchRerunError | undefined {
-    if (maxSize < this.getMaxSize(batch)) this.maxSizes.set(batch, maxSize);
+    if (maxSize < this.getMaxSize(batch)) this.maxSizes = new Map(this.maxSizes).set(batch, maxSize);
     else if (!this.needsRerun) {
       if (this.repeats >= maxRepeats) return undefined;
       this.repeats += 1;
