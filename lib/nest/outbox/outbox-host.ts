@@ -212,7 +212,7 @@ export class OutboxHost {
       throw new InvalidOptionError('store', expected, eventStore, { owner });
     }
     const name = this.setup.nameOutbox?.(service, eventStore) ?? service;
-    const store = eventStore.openOutbox(name, () => this.opened?.relay.onCommit());
+    const store = eventStore.openOutbox(name, (transaction?: unknown) => this.opened?.relay.onCommit(transaction));
     const { publisher, maxPendingBytes } = client.outboxAccess;
     const relay: OutboxRelay = new OutboxRelay({
       store,

@@ -6,6 +6,7 @@ import { describeValue } from '../../core/errors/describe.js';
 import { createDroppedError } from '../../core/store/dropped-tables.js';
 import { scheduleServicePrefix } from '../../core/store/outbox-schedules.js';
 import type { OutboxReadScope } from '../../core/store/outbox-schedules.js';
+import type { CommitListeners } from '../../core/outbox/commit-listeners.js';
 import type { NewOutboxEvent, OutboxRound, OutboxStats, OutboxStore } from '../../core/store/outbox-store.js';
 import { scanTimeoutMs, storeTimeoutMs } from '../../core/store/store-timeout.js';
 import { WarningFilter } from '../../core/util/warning-filter.js';
@@ -124,8 +125,7 @@ export class MongoOutbox<Session> implements OutboxStore<Session> {
     if (inserted.length === 0) return undefined;
     const session = getSession();
     await events.insertMany(inserted, { session });
-    this.setup.onAdded(tx);
-    return this.getHandle(session);
+    return this.setup.commitListeners.add(tx, this.getHandle(session), this.setup.onCommit);
   }
 
   async deleteDelayedDocument(tx: Session, service: string, subject: string, id: string): Promise<boolean> {
@@ -182,8 +182,8 @@ interface MongoOutboxSetup<Session> {
   readonly transactions: Transactions<Session>;
   readonly prefix: string;
   readonly service: string;
-  /** Called with each transaction that has added an event. */
-  readonly onAdded: (session: Session) => void;
+  readonly commitListeners: CommitListeners;
+  readonly onCommit: () => void;
 }
 
 const keyLifetimeSeconds = 86_400;

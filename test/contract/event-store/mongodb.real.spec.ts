@@ -421,13 +421,13 @@ describeWithMongo('MongoEventStore', () => {
 
   it('reports the transaction of a run that was given up as ended, so that the relay stops polling for it', async () => {
     const { store } = await createFixture();
-    const outbox = store.openOutbox('orders', () => undefined);
+    let handle: unknown;
+    const outbox = store.openOutbox('orders', (ended?: unknown) => (handle = ended));
     await outbox.prepare();
     const failure = new UnfinishedHandlerError('order:paid', 1, 1_000);
     const event = { subject: 'order:shipped', id: 'e1', headerText: '', payload: Buffer.from('{}'), addedAtMs: 0 };
-    let handle: unknown;
     const run = store.transaction(async (session) => {
-      handle = await outbox.add(session, { ...event, key: undefined, ttlMs: undefined, dueAtMs: undefined });
+      await outbox.add(session, { ...event, key: undefined, ttlMs: undefined, dueAtMs: undefined });
       throw failure;
     });
     await expect(run).rejects.toBe(failure);
