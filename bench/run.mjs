@@ -3,17 +3,17 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 
-import { isHeadlineCase } from './harness/headlines.mjs';
 import { publish } from './harness/published.mjs';
 import { describeMachine, formatControlTable, formatProfile, formatTables, formatVerdicts } from './harness/report.mjs';
 import { defaultMinutes, defaultSeconds, poolResults, runCase } from './harness/run-case.mjs';
+import { isShown } from './harness/shown.mjs';
 
 const usage = `Usage: npm run bench -- [NAME...] [options]
 
 Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". Without one, runs the default set.
 
   --list        print the names of the cases
-  --headlines   run only the cases that the README shows, and their variants
+  --shown       run only the cases that the manual shows
   --except NAME leave out the cases whose name contains NAME
   --quick       a tenth of the events and one round: shows that the cases run, not how fast
   --rounds N    run exactly N rounds per case
@@ -23,7 +23,7 @@ Runs the cases whose name contains a NAME, such as "jetstream/" or "batch". With
   --profile     print where this package's process spends its CPU time, or for counts/ where it allocates
   --json FILE   write the results as JSON
   --from FILE   run nothing, and take the results from the file of an earlier --json; repeat it to pool runs
-  --write       publish the cases that docs/reference/benchmarks.md and the README show; those not run keep theirs`;
+  --write       publish the results in docs/reference/benchmarks.md and the README; needs three pooled runs of --shown`;
 
 try {
   await main();
@@ -39,8 +39,7 @@ async function main() {
   if (options.help) return console.log(usage);
   const allCases = await loadCases();
   const isIncluded = ({ name }) =>
-    (options.except === undefined || !name.includes(options.except)) &&
-    (!options.headlines || isHeadlineCase({ name }));
+    (options.except === undefined || !name.includes(options.except)) && (!options.shown || isShown({ name }));
   const cases = selectCases(allCases, names, options.list).filter(isIncluded);
   if (options.list) return console.log(cases.map(describeCase).join('\n'));
 
@@ -89,7 +88,7 @@ function readResults(files) {
 }
 
 function parseOptions() {
-  const flagNames = ['list', 'headlines', 'quick', 'at-once', 'profile', 'write', 'help'];
+  const flagNames = ['list', 'shown', 'quick', 'at-once', 'profile', 'write', 'help'];
   const flags = flagNames.map((name) => [name, { type: 'boolean' }]);
   const texts = ['except', 'rounds', 'minutes', 'control', 'json'].map((name) => [name, { type: 'string' }]);
   const { values, positionals } = parseArgs({

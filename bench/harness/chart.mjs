@@ -7,7 +7,6 @@ const headlines = [
   ['Whole service, default options', 'service/loopback/pg-default', 'hand-written service'],
   ['Whole service, fast set-up', 'loopback/fast', 'graphile-worker'],
   ['Whole service, fast set-up', 'loopback/fast', 'pg-boss'],
-  ['Whole service, fast set-up', 'service/loopback/pg-fast', 'hand-written service'],
   ['Whole service with StanBatch', 'loopback/self-batched', 'graphile-worker'],
   ['Exactly once into Postgres with StanBatch', 'postgres/batch', 'raw batching consumer'],
   ['Handler with ValidationPipe', 'handler/pipe', 'other transport'],

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 
 import { formatChart } from './chart.mjs';
-import { formatHeadlines, isHeadlineCase, minHeadlineRuns } from './headlines.mjs';
-import { formatTables } from './report.mjs';
+import { formatHeadlines } from './headlines.mjs';
+import { formatFactorTables } from './report.mjs';
 import { isShown, selectShownRows } from './shown.mjs';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -13,36 +13,31 @@ const root = join(import.meta.dirname, '..', '..');
 /** The published results, one case per line. */
 const file = join(root, 'bench', 'results.jsonl');
 
+/** Separate runs differ by more than the rounds of one run. */
+const minRuns = 3;
+
 const chartFile = 'benchmarks.svg';
 const generated = /(?<=<!-- results -->\n)[^]*(?=<!-- \/results -->)/;
 
-/** Replaces the published results of the cases that ran, and regenerates the pages. Other cases keep their results. */
+/** Replaces the published results, and regenerates the pages. */
 export async function publish(cases, results) {
-  const all = [...readPublished(), ...selectPublishable(cases, results)];
-  const latest = new Map(all.map((result) => [result.name, result]));
-  const published = cases
-    .filter((benchCase) => isShown(benchCase) && latest.has(benchCase.name))
-    .map(({ name, title }) => {
-      const { machine, runs, rows } = latest.get(name);
-      return { name, title, machine, runs, rows: selectShownRows(name, rows).map(withoutBounds) };
-    });
+  const published = selectPublishable(cases, results).map(({ name, title, machine, runs, rows }) => {
+    return { name, title, machine, runs, rows: selectShownRows(name, rows).map(selectRatio) };
+  });
   writeFileSync(file, published.map((result) => `${JSON.stringify(result)}\n`).join(''));
   for (const [path, text] of await formatPages(published)) writeFileSync(path, text);
 }
 
-/** The results without an error. The headline cases are published all together or not at all. */
+/** The results of the shown cases. They are published all together, so that the pages have one machine and one method. */
 export function selectPublishable(cases, results) {
-  const completed = results.filter(({ errors, skipped }) => errors.length === 0 && skipped === undefined);
-  const missing = cases
-    .filter(isHeadlineCase)
-    .map(({ name }) => name)
-    .filter((name) => !completed.some((result) => result.name === name && result.runs >= minHeadlineRuns));
-  if (missing.length === 0 || !completed.some(isHeadlineCase)) return completed;
-  console.error(
-    `The headline cases are not published: each needs ${minHeadlineRuns} runs, got fewer of ${missing.join(', ')}. ` +
-      'Pool runs of --headlines with --from.',
+  const completed = new Map(results.filter(({ runs }) => runs >= minRuns).map((result) => [result.name, result]));
+  const names = cases.filter(isShown).map(({ name }) => name);
+  const missing = names.filter((name) => !completed.has(name));
+  if (missing.length === 0) return names.map((name) => completed.get(name));
+  throw new Error(
+    `Nothing is published: each shown case needs ${minRuns} runs, got fewer of ${missing.join(', ')}. ` +
+      'Pool runs of --shown with --from.',
   );
-  return completed.filter((result) => !isHeadlineCase(result));
 }
 
 export function readPublished() {
@@ -56,7 +51,7 @@ export async function formatPages(results) {
   const image = `![Bar chart of the headline factors from the tables below](${chartFile})`;
   return [
     await formatPage(join(root, 'README.md'), formatHeadlines(results)),
-    await formatPage(join(folder, 'benchmarks.md'), `${image}\n\n${await formatTables(results)}`),
+    await formatPage(join(folder, 'benchmarks.md'), `${image}\n\n${await formatFactorTables(results)}`),
     [join(folder, chartFile), formatChart(results)],
   ];
 }
@@ -68,7 +63,7 @@ async function formatPage(filepath, section) {
   return [filepath, text.replace(generated, () => `\n${formatted}\n`)];
 }
 
-/** Floors and aims are kept in the cases alone. */
-function withoutBounds({ metric, baseline, value, baseValue, figure, min, max, rounds }) {
-  return { metric, baseline, value, baseValue, figure, min, max, rounds };
+/** Rates depend on the machine, and floors and aims are kept in the cases alone. */
+function selectRatio({ metric, baseline, figure, min, max, rounds }) {
+  return { metric, baseline, figure, min, max, rounds };
 }

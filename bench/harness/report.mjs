@@ -29,6 +29,16 @@ const units = {
   megabytes: 'MB',
 };
 
+/** What a factor in the manual compares. */
+const measures = {
+  perSecond: 'throughput',
+  'published/s': 'throughput',
+  cpuMicros: 'CPU time',
+  totalCpuMicros: 'total CPU time',
+  p50Ms: 'median latency',
+  p99Ms: 'p99 latency',
+};
+
 /** A case is in the first table whose key starts its name. */
 const headings = {
   'job-queues': 'Whole service, against job queues on Postgres',
@@ -48,20 +58,33 @@ export function describeMachine() {
   return { hardware, node: process.version, date: new Date().toISOString().slice(0, 10), load: loadavg()[0] };
 }
 
-/** The Markdown tables, each after a line that says where it was measured. */
+/** The Markdown tables of a run, with each contestant's figures. */
 export function formatTables(results) {
-  const group = ({ name }) => Object.keys(headings).find((key) => name.startsWith(`${key}/`)) ?? name.split('/')[0];
-  const sections = [...new Set([...Object.keys(headings), ...results.map(group)])].flatMap((key) => {
-    const members = results.filter((result) => group(result) === key);
-    const lines = members.flatMap(formatRows);
-    if (lines.length === 0) return [];
-    const header = '| case | unit | nestjs-stan | baseline | its result | factor (range) |';
-    return [`### ${headings[key] ?? key}`, formatMachines(members), [header, '|-|-|-:|-|-:|-:|', ...lines].join('\n')];
-  });
-  return format(sections.join('\n\n'), { parser: 'markdown' });
+  const header = ['| case | unit | nestjs-stan | baseline | its result | factor (range) |', '|-|-|-:|-|-:|-:|'];
+  return formatSections(results, header, formatRows);
 }
 
-/** The cases of a table may come from several runs. A case that needs another version of Node names it in its title. */
+/** The Markdown tables of the manual, which have only factors. */
+export function formatFactorTables(results) {
+  return formatSections(results, ['| case | measure | baseline | factor (range) |', '|-|-|-|-:|'], ({ title, rows }) =>
+    rows.map((row, index) => {
+      const { metric, baseline } = row;
+      const cells = [index === 0 ? title : '', measures[metric], baseline, formatFigure(toFactor(metric, row))];
+      return `| ${cells.join(' | ')} |`;
+    }),
+  );
+}
+
+function formatSections(results, header, formatResult) {
+  const group = ({ name }) => Object.keys(headings).find((key) => name.startsWith(`${key}/`)) ?? name.split('/')[0];
+  const sections = [...new Set([...Object.keys(headings), ...results.map(group)])].flatMap((key) => {
+    const lines = results.filter((result) => group(result) === key).flatMap(formatResult);
+    return lines.length === 0 ? [] : [`### ${headings[key] ?? key}`, [...header, ...lines].join('\n')];
+  });
+  return format([formatMachines(results), ...sections].join('\n\n'), { parser: 'markdown' });
+}
+
+/** The cases may come from several runs. A case that needs another version of Node names it in its title. */
 function formatMachines(results) {
   const machines = results.map(({ machine }) => machine);
   const list = (field) => [...new Set(machines.map((machine) => machine[field]))].join(' and ');

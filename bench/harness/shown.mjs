@@ -3,19 +3,15 @@ const [rate, cpu] = ['perSecond', 'cpuMicros'];
 /** The cases that help a user to choose or to tune, and the metrics of each that the manual shows. */
 const shownMetrics = new Map([
   ['job-queues/loopback/per-job', [rate, 'totalCpuMicros', 'p99Ms']],
-  ['job-queues/remote/per-job', [rate]],
   ['job-queues/loopback/fast', [rate]],
-  ['job-queues/loopback/typeorm', [rate]],
   ['job-queues/loopback/self-batched', [rate]],
   ['job-queues/idle-latency', ['p50Ms']],
   ['jetstream/service/loopback/pg-default', [rate]],
-  ['jetstream/service/loopback/pg-fast', [rate]],
   ['stan/publish/128b', [rate]],
   ['stan/publish/16kb', [rate]],
   ['stan/deliver/128b', [rate]],
   ['stan/deliver/16kb', [rate]],
   ['stan/handler/pipe', [rate]],
-  ['stan/handler/lanes', [cpu]],
   ['jetstream/publish/128b-libraries', [rate]],
   ['jetstream/deliver/128b', [rate]],
   ['jetstream/handler/pipe', [rate]],
@@ -32,8 +28,6 @@ const shownMetrics = new Map([
   ),
   ['embedded/memory', ['published/s']],
   ['embedded/file', ['published/s']],
-  ['tools/dashboard/50000/jetstream', ['s to index', 'ms of CPU per refresh', 'MB of heap']],
-  ['tools/migrate/100000', [rate, 'megabytes']],
 ]);
 
 export const isShown = ({ name }) => shownMetrics.has(name);

@@ -1,4 +1,4 @@
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it } from 'vitest';
 
 import { selectPublishable } from '../../../bench/harness/published.mjs';
 import { poolResults } from '../../../bench/harness/run-case.mjs';
@@ -23,18 +23,12 @@ it('pooled benchmark runs have the median and the range of all rounds, without t
   expect(poolResults(runs)).toMatchObject([{ runs: 2, rows: [{ figure: 3, min: 1, max: 9, rounds: 5 }] }]);
 });
 
-it('a headline benchmark is published only together with its variants', () => {
-  const printError = vi.spyOn(console, 'error').mockImplementation(() => {});
-  onTestFinished(() => printError.mockRestore());
-  const names = ['jetstream/service/loopback/pg-default', 'jetstream/service/loopback/pg-fast', 'embedded/file'];
-  const cases = [...names.map((name) => ({ name })), { name: 'job-queues/tuning', onlyByName: true }];
-  const [headline, variant, other] = names.map((name) => ({ name, errors: [], runs: 3 }));
+it('the shown benchmarks are published only together, each from three runs', () => {
+  const names = ['jetstream/service/loopback/pg-default', 'embedded/file', 'job-queues/tuning'];
+  const cases = names.map((name) => ({ name }));
+  const [service, broker, notShown] = names.map((name) => ({ name, runs: 3 }));
 
-  expect(selectPublishable(cases, [headline, variant, other])).toEqual([headline, variant, other]);
-  expect(selectPublishable(cases, [other])).toEqual([other]);
-  expect(printError).not.toHaveBeenCalled();
-
-  expect(selectPublishable(cases, [headline, other])).toEqual([other]);
-  expect(selectPublishable(cases, [headline, { ...variant, runs: 2 }])).toEqual([]);
-  expect(printError).toHaveBeenLastCalledWith(expect.stringContaining('pg-fast'));
+  expect(selectPublishable(cases, [notShown, broker, service])).toEqual([service, broker]);
+  expect(() => selectPublishable(cases, [service])).toThrow('fewer of embedded/file');
+  expect(() => selectPublishable(cases, [service, { ...broker, runs: 2 }])).toThrow('fewer of embedded/file');
 });
