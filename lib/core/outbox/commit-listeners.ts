@@ -1,6 +1,6 @@
 import { isObject } from '../options/rules.js';
 
-/** Tells the relay when `StanEventStore.transaction()` has ended, so that it need not poll for the commit of an event. */
+/** Notifies the relay when `StanEventStore.transaction()` has ended, so that it need not poll for the commit of an event. */
 export class CommitListeners {
   /** By open transaction. */
   private readonly listeners = new WeakMap<object, (() => void)[]>();
