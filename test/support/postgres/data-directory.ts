@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { chmod, cp, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -33,9 +34,9 @@ async function make(wanted: string): Promise<void> {
   );
   await postgres.stop();
   await mkdir(dirname(wanted), { recursive: true });
-  const draft = `${wanted}.${process.pid}`;
+  const draft = `${wanted}.${randomUUID()}`;
   await copy(postgres.folder, draft);
-  // Another worker may have been quicker.
+  // Another test may have been quicker.
   await rename(draft, wanted).catch(() => rm(draft, { recursive: true }));
   await rm(folder, { recursive: true, force: true });
 }
