@@ -11,7 +11,7 @@ import type { RequestHost } from './pull-requests.js';
 
 const retryBackoff = { delayMs: 250, maxDelayMs: 10_000, jitter: 0 };
 /** An ack is reported as lost once a responsive consumer has ignored this many retries. */
-const retriesBeforeReport = 3;
+const retriesBeforeReport = 4;
 
 interface UnconfirmedAck {
   readonly reply: string;
@@ -99,10 +99,11 @@ export class AckConfirmations {
     const [oldest] = this.unconfirmed.values();
     if (oldest === undefined) return;
     this.cancelCheck = this.host.clock.after(backoffDelayMs(retryBackoff, Math.max(1, oldest.checks)), () => {
-      void this.check().then(() => {
-        this.cancelCheck = undefined;
-        this.scheduleCheck();
-      });
+      this.cancelCheck = undefined;
+      // Checks overlap, because a lookup during an election gets no reply. Until it times out, the new leader could
+      // redeliver the events to another member [JS-CONS-9].
+      void this.check();
+      this.scheduleCheck();
     });
   }
 
@@ -110,7 +111,9 @@ export class AckConfirmations {
   private async check(): Promise<void> {
     const { consumer, host } = this;
     // An ack that no check has seen yet may have been sent a moment ago.
-    const overdue = [...this.unconfirmed].filter(([, ack]) => ack.checks > 0);
+    const overdue = [...this.unconfirmed]
+      .map(([sequence, ack]) => ({ sequence, ack, checks: ack.checks }))
+      .filter(({ checks }) => checks > 0);
     for (const ack of this.unconfirmed.values()) ack.checks ||= 1;
     if (overdue.length === 0 || consumer === undefined || !host.isReady()) return;
     let info: ConsumerInfo | undefined;
@@ -120,8 +123,9 @@ export class AckConfirmations {
       // The consumer has no leader at the moment.
       return;
     }
-    for (const [sequence, ack] of overdue) {
-      if (this.unconfirmed.get(sequence) !== ack) continue;
+    for (const { sequence, ack, checks } of overdue) {
+      // Another check may have repeated it meanwhile.
+      if (this.unconfirmed.get(sequence) !== ack || ack.checks !== checks) continue;
       // In a recreated stream, the same sequence belongs to another event.
       if (!isSameConsumer(consumer.info, info) || sequence <= getMinAckFloor(info)) this.confirm(sequence);
       else {
