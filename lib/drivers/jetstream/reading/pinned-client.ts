@@ -8,7 +8,7 @@ import { HeldEvents } from './held-events.js';
 import type { JetStreamMessage, PinnedMessage } from './jetstream-message.js';
 import type { PullRequests } from './pull-requests.js';
 
-type PinState = Pick<ConsumerInfo, 'ack_floor' | 'delivered' | 'num_ack_pending' | 'priority_groups'>;
+type PinState = Pick<ConsumerInfo, 'ack_floor' | 'cluster' | 'delivered' | 'num_ack_pending' | 'priority_groups'>;
 
 interface PinnedClientHost {
   readonly clock: Clock;
@@ -170,16 +170,36 @@ export class PinnedClient {
 
   /**
    * After a crash or an election, the server may redeliver events whose acks it had not stored. The previously pinned
-   * client recognizes them as handled; any other member would handle them again.
+   * client recognizes them as handled; any other member would handle them again [JS-CONS-9]. So this member pulls only
+   * once the consumer has kept its leader for the pin timeout. Without a pull request, it is not told of an election.
    */
   private yieldToPinnedClient(): void {
     const { clock, requests } = this.host;
     requests.setPolicy({ maxBatch: 0, group: priorityGroup });
     this.cancelPinTimer?.();
-    this.cancelPinTimer = clock.after(pinTimeoutMs, () => {
-      this.standBy();
-      requests.pullIfIdle();
+    const firstLeader = this.readLeader();
+    let isCancelled = false;
+    const cancelTimer = clock.after(pinTimeoutMs, () => {
+      void Promise.all([firstLeader, this.readLeader()]).then(([before, after]) => {
+        if (isCancelled) return;
+        if (before !== after) {
+          this.yieldToPinnedClient();
+          return;
+        }
+        this.standBy();
+        requests.pullIfIdle();
+      });
     });
+    this.cancelPinTimer = () => {
+      isCancelled = true;
+      cancelTimer();
+    };
+  }
+
+  /** `undefined` without a cluster, or if the lookup fails. */
+  private async readLeader(): Promise<string | undefined> {
+    const info = await this.host.consumerInfo().catch(() => undefined);
+    return info?.cluster?.leader;
   }
 
   private waitForPending(pin: string): void {

@@ -50,8 +50,12 @@ function setUp() {
     infoRequests.shift()!({ ...info, priority_groups: [{ pinned_client_id: pin }] });
     return settled();
   };
+  const respondAsLeader = (leader: string) => {
+    infoRequests.shift()?.({ cluster: { leader } });
+    return settled();
+  };
   client.begin();
-  return { clock, client, requests, seen, take, respond, unacked, deleted };
+  return { clock, client, requests, seen, take, respond, respondAsLeader, unacked, deleted };
 }
 
 it('starts nothing that arrived during a stall of the process, until it has checked the consumer again', async () => {
@@ -114,13 +118,31 @@ it('does not take a running event that a restarted server has forgotten for a mi
   expect(seen.begun).toEqual([]);
 });
 
-it('lets the pinned member pull first after a leader election', async () => {
-  const { clock, client, seen } = setUp();
+it.each([
+  ['a leader election', ['a']],
+  ['each of two elections in a row', ['a', 'b']],
+])('lets the pinned member pull first after %s', async (_, leaders) => {
+  const { clock, client, seen, respondAsLeader } = setUp();
   client.onLeaderChange();
-  await clock.advance(1_999);
-  expect(seen.maxBatch).toBe(0);
-  await clock.advance(1);
+  for (const leader of leaders) {
+    await respondAsLeader(leader);
+    await clock.advance(1_999);
+    await respondAsLeader(leaders.at(-1)!);
+    expect(seen.maxBatch).toBe(0);
+    await clock.advance(1);
+    await respondAsLeader(leaders.at(-1)!);
+  }
   expect(seen.maxBatch).toBe(1);
+});
+
+it('keeps a pin that it gets while it looks up the leader', async () => {
+  const { clock, client, take, respondAsLeader } = setUp();
+  client.onLeaderChange();
+  await respondAsLeader('a');
+  await clock.advance(2_000);
+  take(1);
+  await respondAsLeader('a');
+  expect(client.isPinned).toBe(true);
 });
 
 it('expects no redelivery of an event below the ack floor, although other events are in transit', async () => {
