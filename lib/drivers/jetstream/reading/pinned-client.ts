@@ -122,7 +122,7 @@ export class PinnedClient {
 
   /** A new leader has no pinned client, and would pin whichever member pulls first. */
   onLeaderChange(): void {
-    if (!this.isPinned) this.yieldToPinnedClient();
+    if (!this.isPinned && !this.ended.signal.aborted) this.yieldToPinnedClient();
   }
 
   defer(message: PinnedMessage, ms: number): boolean {
@@ -196,7 +196,7 @@ export class PinnedClient {
     };
   }
 
-  /** `undefined` without a cluster, or if the lookup fails. */
+  /** `undefined` without a cluster, or if the lookup fails: after two failures a pull request reports the outage. */
   private async readLeader(): Promise<string | undefined> {
     const info = await this.host.consumerInfo().catch(() => undefined);
     return info?.cluster?.leader;

@@ -135,6 +135,13 @@ it.each([
   expect(seen.maxBatch).toBe(1);
 });
 
+it('starts no timer for an election that is announced while it closes', () => {
+  const { clock, client } = setUp();
+  client.end();
+  client.onLeaderChange();
+  expect(clock.pendingCount()).toBe(0);
+});
+
 it('keeps a pin that it gets while it looks up the leader', async () => {
   const { clock, client, take, respondAsLeader } = setUp();
   client.onLeaderChange();
