@@ -18,14 +18,15 @@ const source = 'nestjs-stan:source';
 const fromSource = {
   resolve: { conditions: [source, 'node', 'import', 'module', 'default'] },
   ssr: { resolve: { conditions: [source, 'node', 'default'], externalConditions: [source, 'node'] } },
-  // Vite's own pattern leaves `.cts` out.
-  oxc: { include: /\.([cm]?ts|[jt]sx)$/ },
 };
+
+/** Vite's own pattern leaves `.cts` out. */
+const oxc = { include: /\.([cm]?ts|[jt]sx)$/ };
 
 /** Vite's settings for where the tests find the library and its dependencies. */
 export function resolveImports(): ViteUserConfig {
-  if (appWithPackage) return { plugins: [usePackageFrom(appWithPackage)] };
-  return { ...fromSource, plugins: otherVersions ? [useDependenciesFrom(otherVersions)] : [] };
+  if (appWithPackage) return { oxc, plugins: [usePackageFrom(appWithPackage)] };
+  return { ...fromSource, oxc, plugins: otherVersions ? [useDependenciesFrom(otherVersions)] : [] };
 }
 
 /** Vitest's cache key misses `exports` and the compiler options, so the folder's name covers them. */
