@@ -142,7 +142,9 @@ describe('the image of docs/start/example-service.md', () => {
     await run(process.execPath, [join(root, 'scripts/pack.mjs'), join(app, tarball)]);
     const packages = [.../^npm i (.+)$/m.exec(page)![1]!.split(' '), '@nats-io/transport-node'];
     const npm = (...args: string[]) => run('npm', args, { cwd: app });
-    await npm('pkg', 'set', 'scripts.build=nest build', `devDependencies.@nestjs/cli=${pinned['@nestjs/cli']}`);
+    // The Nest CLI needs the compiler API of TypeScript 6.
+    const tools = ['@nestjs/cli', 'typescript'].map((name) => `devDependencies.${name}=${pinned[name]}`);
+    await npm('pkg', 'set', 'scripts.build=nest build', ...tools);
     await npm(
       'install',
       '--package-lock-only',
