@@ -58,7 +58,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: orders
-          image: nestjs-stan-sample:3.0.0
+          image: nestjs-stan-sample:4.0.0
           args: [dist/sample-app/orders/main.js]
           # The last source wins, so applying this file again keeps the broker that you chose from infra/k8s/broker/.
           envFrom:

@@ -24,7 +24,7 @@ spec:
       containers:
         - name: migrate-copy
           # Or the image of one of your services, with args: [node_modules/nestjs-stan/bin/nestjs-stan.js, migrate, copy]
-          image: nestjs-stan-sample:3.0.0
+          image: nestjs-stan-sample:4.0.0
           args: [dist/lib/cli/main.js, migrate, copy]
           # From a Raft cluster, use the two lists of URLs in ../broker/stan-cluster.yaml.
           env:
